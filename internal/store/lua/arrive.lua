@@ -1,16 +1,26 @@
--- arrive: jobs of another queue -> waiting, delayed or dead; the second step of a transfer
+-- arrive: stores jobs that come from another queue as waiting, delayed or dead. This is step 2 of a transfer
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 gaps SET  6 delayed ZSET  7 active HASH  8 dead ZSET
 --       9 cancelled ZSET  10 senders HASH  11 meta HASH  12 wake LIST  13 poke LIST  14 log LIST  15 lines HASH  16 saved HASH
 --       17 transfers HASH  18 relayed ZSET  19 completed ZSET  20 unique HASH
--- ARGV  1 client  2 turn  3 age_ms (as in enqueue)  4 read_ms (a time of this queue before the jobs were read)  5 token
---       6 fence (of their old queue)  7 drops (that field of meta, read with read_ms)  8 keep (1: see kept_after_repair)
---       then 8 per job: id  state  time  held (see transfer.go, or '')  body  tries  saved  lines
--- REPLY OK ms outcomes, one letter per job: O it has arrived, now or earlier; I its id or its unique key is taken here. Or
---       only L: read the jobs again | STALE ms | OLD ms | RETIRED ms (as in enqueue)
--- AGAIN the outcomes of the first time, also for another client
--- WHY   Each outcome leaves a receipt, so it never changes, whoever finishes the transfer and whatever has become of the
---       job. A receipt stays for 10 minutes after that, and a caller who has read the jobs over 5 minutes ago is refused.
---       So is one who has read them before dropreceipts.lua ran. A full Redis takes the jobs: the next step frees more.
+-- ARGV  1 client  2 turn  3 age_ms (as in enqueue)  4 read_ms (this queue's time just before the caller read the jobs)
+--       5 token (identifies the transfer)  6 fence (the last attempt number of the source queue)
+--       7 drops (the field receipt_drops of meta, read together with read_ms)  8 keep (1: apply kept_after_repair)
+--       then 8 per job: id  state  time  held (the job's unique key as in transfer.go, or '')  body  tries  saved  lines
+-- REPLY OK ms outcomes, with one letter per job:
+--         O  the job has arrived, in this call or an earlier one
+--         I  its id or its unique key is taken in this queue
+--       A single L in place of the outcomes says that receipts were deleted, so the caller must read the jobs again.
+--       | STALE ms | OLD ms | RETIRED ms (as in enqueue)
+-- AGAIN A repeat returns the outcomes of the first call, even if another client sends it.
+-- WHY   When an operator moves jobs to another queue (a transfer: see transfer.go), edit.lua parks them in the source
+--       queue, and this script stores them in the target queue. Any program may finish a transfer, and several may do
+--       so at once. No job may arrive twice, even if it has already run here and was deleted.
+--
+--       So the script stores a receipt of each outcome in the key relayed, and answers a repeat from that receipt. A
+--       receipt stays until 10 minutes after the end of the transfer. A caller that read the jobs more than 5 minutes
+--       ago, or before dropreceipts.lua ran, is refused, because its receipts may be gone.
+--
+--       A full Redis accepts the jobs, because the next step (depart.lua) frees more memory than this step takes.
 local refusal = refused(ARGV[1], ARGV[2], ARGV[3])
 if refusal then return refusal end
 if ms - ARGV[4] > 300000 then return {'OLD', int(ms)} end
@@ -26,6 +36,7 @@ check_keys('LLEN', fifo, wake)
 check_keys('SCARD', gaps)
 local entry = opened(logged)
 
+-- receive decides whether one job may enter this queue, plans its writes, and returns its outcome.
 local receipts, is_new_key, has_delayed = {}, {}, false
 local function receive(id, job)
   for _, earlier in ipairs({'O', 'I'}) do
@@ -59,10 +70,11 @@ for i = 9, #ARGV, 8 do
 end
 local all = table.concat(outcomes)
 
-call('ZREM', waiting, '') -- opener
+call('ZREM', waiting, '') -- opener: deletes nothing, but makes a full Redis accept the writes below
 many('ZADD', relayed, receipts)
 write_moves()
-if tonumber(old_fence) > tonumber(fence or 0) then call('HSET', meta, 'fence', old_fence) end -- the fences of a job keep rising
+-- A job's next fence must be higher than the fences that it had in the source queue.
+if tonumber(old_fence) > tonumber(fence or 0) then call('HSET', meta, 'fence', old_fence) end
 call('HSET', senders, ARGV[1], ARGV[2] .. ' ' .. int(ms) .. ' ' .. all)
 if has_delayed and poked == 0 then call('LPUSH', poke, '1') end
 ring(paused, limit, running)

@@ -1,20 +1,41 @@
--- beat: the heartbeat of a session
+-- beat: stores the heartbeat of a session (one life of a node), and returns the heartbeats of other sessions
 -- KEYS  1 sessions ZSET  2 condemned ZSET  3 nodes HASH  4 format STRING  5 sweeper STRING
 --       6 meta HASH  7 log LIST  8 markers ZSET
--- ARGV  1 session  2 all (1: every session's beat is wanted)  3 info (JSON, '' if unchanged)  4 bye  5 major (of the format)
---       6 drained (1: it drains, since it was told to)  7 silent (ms; list only beats of this age, and a few others)  8 few (list
---       all up to so many sessions)  9 previous (its last beat, or 0)  10 earliest (ms that the clock must have reached)
+-- ARGV  1 session
+--       2 all (1: list the last heartbeat of every session)
+--       3 info (the node's description as JSON, or '' if it is unchanged)
+--       4 bye (1: the session ends)
+--       5 major (the major version of the data format)
+--       6 drained (1: the node drains because an operator has told it to)
+--       7 silent (ms; list only the heartbeats that are at least this old, and the newest eight)
+--       8 few (with up to so many sessions, list all heartbeats anyway)
+--       9 previous (the time of the session's last heartbeat, or 0)
+--       10 earliest (ms; if Redis's clock is before this time, it was set back)
 --       11 owner (of a marker, or '')  12 confirmed (as in mark.lua)
 --       then the ids of sessions to list in any case
--- REPLY OK ms known (1: nodes had this session) sweeper (the lock's value) beat (of its holder) beats (session ms ...)
---       drain (1: it shall drain) count (of sessions) partial (1: beats leaves sessions out)
---       forgot (1: previous is not its last beat) marker lost (as in mark.lua)
---       | LOST ms | FORMAT ms found (nothing was done)
--- AGAIN harmless: a heartbeat only says that the session is alive now
--- WHY   A session that was marked dead learns it here and never comes back. With bye the session marks itself dead, so
---       that the sweeper looks for jobs that it may still hold. drained repeats the mark in meta: Redis may have lost
---       it, or the node may have a new session. The age of a beat says nothing after lost writes or when the clock was
---       set back, so then all are listed. The newest beats show the caller some sessions that are alive.
+-- REPLY OK ms, followed by:
+--         known       1 if the key nodes had this session
+--         sweeper     the value of the sweeper's lock
+--         beat        the last heartbeat of the lock's holder
+--         beats       (session ms ...)
+--         drain       1 if the node must drain
+--         count       the number of sessions
+--         partial     1 if beats leaves sessions out
+--         forgot      1 if previous is not the heartbeat that Redis had, as after lost writes
+--         marker lost as in mark.lua
+--       | LOST ms (the session was declared dead) | FORMAT ms found (the data has another major version)
+-- AGAIN A repeat is harmless, because a heartbeat only says that the session is alive now.
+-- WHY   Each node calls this script regularly to keep its jobs. If its heartbeats stop, its session is declared dead
+--       (condemn.lua), and its jobs run again elsewhere. A session that was declared dead learns that here, and never
+--       comes back. With bye, a session marks itself as dead, so that the sweeper looks for jobs that it may still
+--       hold.
+--
+--       To keep the reply small in a large cluster, it lists only the silent sessions, and a few of the newest
+--       heartbeats, which show the caller some sessions that are alive. After lost writes, or if the clock was set
+--       back, the age of a heartbeat proves nothing, so the reply then lists all sessions.
+--
+--       drained writes the mark for a drain into meta again, because Redis may have lost the mark, or the node may have
+--       a new session.
 local session = ARGV[1]
 if call('ZSCORE', condemned, session) then return {'LOST', int(ms)} end
 local known = call('HEXISTS', nodes, session)
@@ -31,7 +52,7 @@ local m = call('HMGET', meta, 'log', mark)
 local entry, drain = opened(m[1]), m[2]
 local marker, lost = read_marker(ARGV[11], ARGV[12])
 
-call('ZREM', sessions, '') -- opener
+call('ZREM', sessions, '') -- opener: deletes nothing, but makes a full Redis accept the writes below
 if ARGV[4] == '1' then
   call('ZADD', condemned, ms, session)
   many('ZREM', condemned, old)

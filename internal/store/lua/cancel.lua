@@ -1,13 +1,21 @@
--- cancel: waiting or delayed -> cancelled; active: a mark, and the attempt ends as cancelled
+-- cancel: ends waiting or delayed jobs as cancelled, and marks active jobs so that their attempts end as cancelled
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 gaps SET  6 delayed ZSET  7 active HASH  8 dead ZSET
 --       9 completed ZSET  10 cancelled ZSET  11 cancels SET  12 senders HASH  13 meta HASH  14 minutes HASH  15 log LIST
 --       16 ends STREAM  17 timers ZSET  18 wake LIST  19 saved HASH
 -- ARGV  1 client  2 turn  3 age_ms (as in enqueue)  4 from (the states that a job may have, '' for any)  then per job: id
--- REPLY OK ms outcomes, one letter per id: W or D ended, it was waiting or delayed; A marked, it is active; E it has
---       ended; M it is elsewhere than asked; N no such job; L later (too many bytes for one step) | STALE ms | OLD ms
--- AGAIN the outcomes of the first time
--- WHY   Finds the job and ends it in one step, so no claim comes in between. An active job gets a mark. Whatever ends
---       its attempt, a result or a reclaim, then ends the job as cancelled.
+-- REPLY OK ms outcomes, with one letter per id:
+--         W, D  the job is cancelled; it was waiting or delayed
+--         A     it is active, and was marked
+--         E     it has already ended
+--         M     its state is not among from
+--         N     there is no such job
+--         L     later: the call has read too many bytes, so the client must send this id again
+--       | STALE ms | OLD ms
+-- AGAIN A repeat with the same turn returns the outcomes of the first call: see refused in prelude.lua.
+-- WHY   A user cancels jobs while nodes claim from the same queue. The script finds each job and ends it in one atomic
+--       step, so that no node can claim the job in between. Redis cannot stop a running handler, so an active job is
+--       only added to the set cancels. Whatever ends its attempt, a result (exchange) or a recovery (reclaim.lua), then
+--       ends the job as cancelled.
 local refusal = refused(ARGV[1], ARGV[2], ARGV[3])
 if refusal then return refusal end
 local from = ARGV[4]
@@ -20,6 +28,7 @@ local entry = opened(logged)
 
 local seen, marks, bytes, count, unblocked = {}, {}, 0, 0, false
 
+-- mark adds an active job to those that go into cancels, and returns its outcome.
 local function mark(id)
   if from ~= '' and not string.find(from, 'active', 1, true) then return 'M' end
   seen[id] = true
@@ -30,7 +39,7 @@ local function mark(id)
   return 'A'
 end
 
--- where returns the state and the place of a job that waits or is delayed.
+-- where returns the state of a waiting or delayed job, and the key that holds its id.
 local function where(id, body)
   if call('ZSCORE', waiting, id) then return 'waiting', waiting end
   if call('ZSCORE', delayed, id) then return 'delayed', delayed end
@@ -52,7 +61,7 @@ local function cancel(id)
   local kept_until = finish(id, 'cancelled', body, has_listener(listened_until))
   withdraw(id, place)
   if unblock_group(body) then unblocked = true end
-  if place == waiting then withdraw(id, delayed) end -- a broken promotion may have left it in both
+  if place == waiting then withdraw(id, delayed) end -- an interrupted promotion may have left it in both
   if entry then note(entry, 'cancel', id, state, kept_until and int(kept_until) or '-') end
   return state == 'waiting' and 'W' or 'D'
 end
@@ -61,7 +70,7 @@ local outcomes = {}
 for i = 5, #ARGV do outcomes[#outcomes + 1] = cancel(ARGV[i]) end
 local all = table.concat(outcomes)
 
-call('ZREM', waiting, '') -- opener
+call('ZREM', waiting, '') -- opener: deletes nothing, but makes a full Redis accept the writes below
 many('SADD', cancels, marks)
 write_moves()
 call('HSET', senders, ARGV[1], ARGV[2] .. ' ' .. int(ms) .. ' ' .. all)

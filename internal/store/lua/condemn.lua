@@ -1,12 +1,18 @@
--- condemn: marks a silent session as dead for ever
+-- condemn: declares a session dead for ever, because its node has stopped sending heartbeats
 -- KEYS  1 sessions ZSET  2 condemned ZSET  3 nodes HASH  4 meta HASH  5 log LIST  6 sweeper STRING
 --       7 lost ZSET
--- ARGV  1 session  2 beat (ms, as the caller saw it last)
--- REPLY DONE ms | ALIVE ms (it has beaten since) | ABSENT ms
--- AGAIN ABSENT
--- WHY   Compares the heartbeat once more, so a session that has recovered stays alive. Deletes the sweeper lock of a
---       dead session too, so that its successor need not wait until the lock expires. lost keeps the last heartbeats of
---       dead sessions for a day: condemned also has sessions that ended normally.
+-- ARGV  1 session  2 beat (ms; the last heartbeat that the caller has seen)
+-- REPLY DONE ms | ALIVE ms (the session has sent a heartbeat since) | ABSENT ms (there is no such session)
+-- AGAIN A repeat returns ABSENT.
+-- WHY   When a node crashes, its session (one life of a node) must be declared dead before its jobs can run elsewhere.
+--       The caller's view may be out of date, so the script compares the last heartbeat once more. A session that has
+--       recovered meanwhile stays alive. The jobs are moved later, by reclaim.lua.
+--
+--       If the dead session holds the sweeper's lock, the script deletes the lock too, so that the next sweeper need
+--       not wait until the lock expires.
+--
+--       The key lost keeps the last heartbeats of dead sessions for a day. The key condemned cannot serve for that,
+--       because it also lists the sessions that have ended normally.
 local session = ARGV[1]
 local beat = call('ZSCORE', sessions, session)
 if not beat then return {'ABSENT', int(ms)} end
@@ -18,7 +24,7 @@ local entry = opened(call('HGET', meta, 'log'))
 local old = longdead()
 local forgotten = call('ZRANGEBYSCORE', lost, '-inf', ms - 86400000, 'LIMIT', 0, 100)
 
-call('ZREM', sessions, '') -- opener
+call('ZREM', sessions, '') -- opener: deletes nothing, but makes a full Redis accept the writes below
 call('ZADD', condemned, ms, session)
 many('ZREM', condemned, old)
 call('ZADD', lost, beat, session)

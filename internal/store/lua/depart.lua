@@ -1,11 +1,17 @@
--- depart: deletes the jobs that have arrived in another queue, and puts the others back; the third step of a transfer
+-- depart: deletes parked jobs that have arrived in another queue, and puts refused jobs back. Step 3 of a transfer
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 gaps SET  6 delayed ZSET  7 active HASH  8 dead ZSET
 --       9 cancelled ZSET  10 senders HASH  11 meta HASH  12 wake LIST  13 poke LIST  14 log LIST  15 lines HASH  16 saved HASH
 --       17 transfers HASH  18 unique HASH
 -- ARGV  1 client  2 turn  3 age_ms (as in enqueue)  4 token  5 outcomes (of arrive.lua)  then per job: id
 -- REPLY OK ms O | STALE ms | OLD ms
--- AGAIN nothing more to do
--- WHY   The token tells this transfer from a later one of the same job.
+-- AGAIN A repeat finds nothing left to do.
+-- WHY   While an operator moves jobs to another queue (a transfer: see transfer.go), the source queue keeps them parked
+--       in its hash transfers, so that a crash loses none. Once the target queue has answered (arrive.lua), this script
+--       cleans up the source. It deletes a job with the outcome O, which has arrived. Any other job returns to its old
+--       state, with its old body and its unique key.
+--
+--       The script touches only jobs that are parked under the given token, so that a late call cannot affect a later
+--       transfer of the same job.
 local refusal = refused(ARGV[1], ARGV[2], ARGV[3])
 if refusal then return refusal end
 local token, outcomes = ARGV[4], ARGV[5]
@@ -41,7 +47,8 @@ for i = 6, #ARGV do
   end
 end
 
--- close_gaps drops the gaps at the front of fifo. A claim would, but the old queue of a move often has no node.
+-- close_gaps drops the gaps (ids of jobs that have left) at the front of the list fifo, up to 200. A claim would
+-- drop them too, but often no node serves the source queue any more.
 local function close_gaps()
   local front, closed = call('LRANGE', fifo, 0, 199), {}
   local gap = gapped(gaps, front)
@@ -49,7 +56,7 @@ local function close_gaps()
   shorten(#closed, closed)
 end
 
-call('ZREM', waiting, '') -- opener
+call('ZREM', waiting, '') -- opener: deletes nothing, but makes a full Redis accept the writes below
 write_moves()
 close_gaps()
 write_moves()

@@ -3,18 +3,37 @@
 --       9 completed ZSET  10 cancelled ZSET  11 senders HASH  12 meta HASH  13 wake LIST  14 log LIST  15 groups HASH
 --       16 results HASH  17 lines HASH  18 adds HASH  19 saved HASH  20 ends STREAM  21 transfers HASH  22 unique HASH
 --       23 fired HASH  24 output HASH
--- ARGV  1 client  2 turn  3 age_ms (as in enqueue)  4 from (the states that a job may have, '' for any)  5 kind
---       6 priority, then k to keep the job after its end (see kept_after_repair; for a transfer, arrive does that)
---       7 payload (behind a '=')  8 version (see EditVersion)  9 target (a queue)  10 token (of the transfer)
---       11 source (this queue)  12 room (the bytes that a transfer may use)  then per job: id, and behind spaces pairs of an old option of its
---       header and the one that replaces it. Each of 5 to 12 may be ''
--- REPLY OK ms outcomes, one letter per id: W D X edited, it was waiting, delayed or dead; w d x it had these values already;
---       R it is active; E it has ended; M it is elsewhere than asked; N no such job; V it has another version; B its body
---       cannot be read; F U G S the edit would break a promise of its flow, unique key, order or schedule; Y it is too large
---       for the room; L later (too many bytes for one step) | STALE ms | OLD ms
--- AGAIN the outcomes of the first time
--- WHY   Finds the job and changes it in one step, so no claim comes in between. A job keeps its place unless its priority
---       changes. The first write adds data: if Redis is full it refuses this one, and nothing has changed.
+-- ARGV  1 client  2 turn  3 age_ms (as in enqueue)  4 from (the states that a job may have, '' for any)
+--       5 kind (the new one)
+--       6 priority (the new one), then k to apply kept_after_repair. For a transfer, arrive.lua applies it
+--       7 payload (the new one, after a '=')
+--       8 version (the job must still have this version: see EditVersion)
+--       9 target (the queue to move to)  10 token (identifies the transfer)  11 source (the name of this queue)
+--       12 room (the bytes of memory that a transfer may use)
+--       then per job: id, optionally followed by pairs ' <old option> <new option>' to replace in its header.
+--       Each of the arguments 5 to 12 may be ''.
+-- REPLY OK ms outcomes, with one letter per id:
+--         W, D, X     the job was edited; it was waiting, delayed or dead
+--         w, d, x     the same states, but the job already had these values
+--         R           it is active
+--         E           it has ended
+--         M           its state is not among from
+--         N           there is no such job
+--         V           it has another version than the caller has read
+--         B           its body cannot be parsed
+--         F, U, G, S  the edit would break a promise of its flow, unique key, ordered group or schedule
+--         Y           it is too large for room
+--         L           later: the call has read too many bytes, so the client must send this id again
+--       | STALE ms | OLD ms
+-- AGAIN A repeat with the same turn returns the outcomes of the first call: see refused in prelude.lua.
+-- WHY   An operator repairs jobs that are not running, for example after a producer has misspelt their kind. The script
+--       finds each job and changes it in one atomic step, so that no node can claim the job in between. A job keeps its
+--       position in the queue, unless its priority or group changes, or it was delayed for lack of a handler.
+--
+--       With a target, the script does step 1 of a move to another queue (see transfer.go): it takes the jobs out of
+--       this queue, and parks them in the hash transfers.
+--
+--       The first write adds data, so a full Redis refuses that write, and nothing has changed.
 local refusal = refused(ARGV[1], ARGV[2], ARGV[3])
 if refusal then return refusal end
 local from, new_kind, new_payload = ARGV[4], ARGV[5], ARGV[7]
@@ -28,7 +47,7 @@ check_keys('LLEN', fifo, wake)
 check_keys('SCARD', gaps)
 local entry = opened(logged)
 
--- find returns the state of a job that can be edited, its place, and its score there.
+-- find returns the state of a job that can be edited, the key that holds its id, and its score in that key.
 local sets, states = {waiting, delayed, dead}, {'waiting', 'delayed', 'dead'}
 local function find(id, body)
   for j = 1, #sets do
@@ -44,7 +63,8 @@ local function version_of(body, state)
   return redis.sha1hex(match(body, HEADER_FIXED) .. (state == 'dead' and ' dead\n' or '\n') .. payload_of(body))
 end
 
--- edited returns the new body, or nothing if the job lacks an option that the caller has read.
+-- edited returns the new body. It returns nothing if the job lacks an option that the caller wants to replace,
+-- which means that the job has changed since the caller read it.
 local function edited(body, replacements)
   for old, new in string.gmatch(replacements, '(%S+) (%S+)') do body = body and with_option(body, old, new) end
   if not body then return end
@@ -54,16 +74,18 @@ local function edited(body, replacements)
   return body
 end
 
--- held_key returns the field of unique that names a job, and its value if the job still holds that key.
+-- held_key returns the job's field in the hash unique, if the value of that field names this job. If the job still
+-- holds its unique key, the value follows.
 local function held_key(id, body)
   local hash = unique_of(body)
   local value = hash and call('HGET', unique, hash)
   if value and match(value, '^%S*') == id then return hash, keyholder(value) and value end
 end
 
-local new_keys, old_keys, is_new_key = {}, {}, {} -- what this call writes to unique and deletes there
+local new_keys, old_keys, is_new_key = {}, {}, {} -- writes to and deletes from the hash unique
 
--- key_is_taken says whether another job holds the key that a job needs under its new kind. arrive.lua does that for a move.
+-- key_is_taken says whether another job holds the unique key that this job needs under its new kind. For a
+-- transfer, arrive.lua checks that in the target queue.
 local function key_is_taken(id, body, new_body)
   local hash = unique_of(new_body)
   if target ~= '' or hash == unique_of(body) then return false end
@@ -72,14 +94,19 @@ local function key_is_taken(id, body, new_body)
   return is_new_key[hash] or (keyholder(call('HGET', unique, hash) or '') or id) ~= id
 end
 
--- is_last_run says whether the next tick of a schedule looks for this job, in order not to overlap it.
+-- is_last_run says whether the job is the newest run of a schedule that forbids overlaps. The schedule's next tick
+-- looks for that job in this queue, so the job must not move away.
 local function is_last_run(id, body)
   local name = match(options(body), READ_SCHEDULE_WITHOUT_OVERLAP)
   return name and match(call('HGET', fired, name .. ' runs') or '', '^%d+ (%S+)') == id
 end
 
--- broken_promise returns the outcome that refuses an edit, or nothing. A flow enqueues its jobs again from its own
--- record. A unique key belongs to a kind and a queue. A new priority would let an ordered job overtake, or be overtaken.
+-- broken_promise returns the outcome that refuses an edit, or nothing if the edit is allowed:
+--
+--   - F: a flow enqueues its jobs again from its own record, so their queue, kind and payload must stay.
+--   - U: a unique key belongs to a kind and a queue, and another job holds the key for the new kind.
+--   - S: see is_last_run.
+--   - G: with another priority or queue, an ordered job could overtake others of its group, or be overtaken.
 local function broken_promise(id, body, new_body, state)
   local moves, renames = target ~= '', match(body, HEADER_KIND) ~= match(new_body, HEADER_KIND)
   if string.find(options(body), OPT_FLOW, 1, true) and (moves or renames or payload_of(body) ~= payload_of(new_body)) then return 'F' end
@@ -92,7 +119,8 @@ local function broken_promise(id, body, new_body, state)
   if moves or is_in_line and class(body) ~= class(new_body) then return 'G' end
 end
 
--- add_bookmark lets claims find a job under its new kind: see exchange/bookmarks.lua.
+-- add_bookmark lets claims find a waiting job under its new kind. A claim skips the ranges in which the bookmarks
+-- show no kind that it may take (see exchange/bookmarks.lua), so without this it could skip the edited job.
 local RANGE_SIZE = 140737488355328
 local bookmarks = {} -- by field, as far as this call has read them
 local new_bookmarks = {[meta] = {}, [groups] = {}} -- (field value ...)
@@ -117,8 +145,9 @@ local function add_bookmark(score)
   append(new_bookmarks[hash], field, bookmarks[field])
 end
 
--- served_now returns the value of tries of a job that was delayed because nobody had a handler for it, and
--- that need not wait for that any more. expedite.lua has the same rule.
+-- served_now handles a job that was delayed because no node had a handler for it. With another kind or queue, that
+-- job need not wait any longer. served_now then returns the job's value of tries with the count of such delays
+-- reset, and otherwise nothing. expedite.lua recognizes these jobs by the same rule.
 local function served_now(id, body, new_body, state)
   if state ~= 'delayed' or target == '' and match(body, HEADER_KIND) == match(new_body, HEADER_KIND) then return end
   local record = call('HGET', tries, id) or ''
@@ -127,9 +156,10 @@ local function served_now(id, body, new_body, state)
 end
 
 local new_bodies, new_tries = {}, {}
-local readmitted, classes = {}, {} -- jobs that go to the end of their class
-local renames_dead = false -- summaries count dead jobs by kind, and must then read them again
+local readmitted, classes = {}, {} -- jobs that go behind all others of their priority
+local renames_dead = false -- summaries count dead jobs by kind, so they must read them again
 
+-- change plans the edit of a job that stays in this queue.
 local function change(id, body, new_body, state, place, score)
   local record, is_reranked = served_now(id, body, new_body, state), class(body) ~= class(new_body)
   local hash, value = held_key(id, body)
@@ -155,7 +185,8 @@ local function change(id, body, new_body, state, place, score)
   if entry then note_key(entry, new_hash, value) end
 end
 
--- A job keeps its key here until it has arrived, since it may have to come back.
+-- send_off parks a job for a transfer. The job keeps its unique key in this queue until it has arrived, because the
+-- target may refuse the job, which then comes back.
 local leaving, count = {}, 0 -- the new fields of transfers, and the number of their jobs
 local function send_off(id, body, new_body, state, place, score)
   local record, hash, value = served_now(id, body, new_body, state), held_key(id, body)
@@ -202,7 +233,8 @@ local function edit(id, replacements)
   local first = #leaving + 1
   local apply = target == '' and change or send_off
   apply(id, body, new_body, state, place, score)
-  for i = first + 7, #leaving, 2 do bytes = bytes + #leaving[i] end -- its errors, values and lines
+  -- The job's errors, saved values and log lines count too.
+  for i = first + 7, #leaving, 2 do bytes = bytes + #leaving[i] end
   return letters[state]
 end
 

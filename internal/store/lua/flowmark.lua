@@ -1,15 +1,24 @@
--- flowmark: retries, cancels or removes a flow, skips failed jobs of it, or has the sweeper check its jobs
+-- flowmark: records a request to retry, cancel or remove a flow, to skip its failed jobs, or to check its jobs
 -- KEYS  1 record HASH  2 failures ZSET  3 ids HASH  4 due ZSET  5 poke LIST  6 all ZSET  7 running ZSET  8 completed ZSET
 --       9 failed ZSET  10 cancelled ZSET  11 errors HASH  12 outdated ZSET
 -- ARGV  1 age_ms (as in enqueue)  2 uid  3 act (retry, rerun, cancel, remove, skip or check)  4 token (random)
---       5 seen (how many steps the client has seen as started; only a retry checks it, unless it is '')
---       then per item, for skip: the number of a job; for check: r (a job was revived) or d (defer it), and the place of a step
--- REPLY OK ms skipped (how many of the jobs are) | GONE ms | WRONG ms state (it forbids the act; also cancelling) | OLD ms
---       | CHANGED ms (a step has started since, so the client must check its retry again)
--- AGAIN OK: the record keeps the token of the last call of each act
--- WHY   It needs no revision, or a client would never win against a busy sweeper. It changes the revision, so the
---       sweeper reads the mark before its next save. The sweeper ends the jobs of a removed failed flow at once, as after a
---       cancel. flowrules/holds.go has the marks in the errors of jobs. A rerun is a retry that includes the outdated steps.
+--       5 seen (how many started steps the client has seen. Only a retry compares it, and not if it is '')
+--       then per item, for skip: the number of a job; for check: r (a job was revived) or d (defer it),
+--       followed by the index of a step
+-- REPLY OK ms skipped (how many of the given jobs are skipped) | GONE ms (there is no such flow)
+--       | WRONG ms state (the flow's state, or 'cancelling', forbids the act) | OLD ms
+--       | CHANGED ms (another step has started meanwhile, so the client must check its retry again)
+-- AGAIN A repeat returns OK, because the record keeps the token of the last call of each act.
+-- WHY   Only the sweeper changes the jobs of a flow. A client that wants to retry or cancel a flow just writes a mark
+--       into the flow's record, and wakes the sweeper, which then does the work. (A rerun is a retry that includes the
+--       outdated steps.)
+--
+--       The sweeper saves a flow only if the record's revision is unchanged. This script needs no revision, because a
+--       client would never win that race against a busy sweeper. But it changes the revision, so that the sweeper must
+--       read the mark before its next save.
+--
+--       When a failed flow is removed, the sweeper ends its jobs at once, as after a cancel. flowrules/holds.go
+--       explains the marks, such as 'skipped', in the errors of jobs.
 local uid, act, token = ARGV[2], ARGV[3], ARGV[4]
 if ms - ARGV[1] > 300000 then return {'OLD', int(ms)} end
 local state, id, order, round, cancelling, last = unpack(call('HMGET', record, 'state', 'id', 'order', 'round', 'cancel', act))
@@ -39,7 +48,7 @@ for i = 6, #ARGV do
   end
 end
 
-call('ZREM', due, '') -- opener
+call('ZREM', due, '') -- opener: deletes nothing, but makes a full Redis accept the writes below
 many('HSET', errors, marked)
 if retried then call('HSET', record, 'retried', retried) end
 if not done and act == 'remove' and state == 'failed' then
@@ -49,7 +58,7 @@ if not done and act == 'remove' and state == 'failed' then
   if not poked then call('LPUSH', poke, '1') end
 elseif not done and act == 'remove' then
   call('HSET', record, 'revision', token, act, token)
-  call('ZADD', due, int(ms + memory), uid) -- until then a late enqueue must find its job
+  call('ZADD', due, int(ms + memory), uid) -- until then, a repeated enqueue must still find its job
   move_flow(uid, id, order, state, 'removed')
 elseif not done then
   call('HSET', record, 'revision', token, act, token, 'mark', token)

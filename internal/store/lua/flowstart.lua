@@ -1,4 +1,4 @@
--- flowstart: stores jobs of a new flow; the last call starts it
+-- flowstart: stores the jobs of a new flow, in one or several calls. The last call starts the flow
 -- KEYS  1 record HASH  2 entries HASH  3 open ZSET  4 ids HASH  5 due ZSET  6 poke LIST  7 all ZSET  8 running ZSET
 --       9 queues SET  10 meta HASH
 -- ARGV  1 age_ms (as in enqueue)  2 uid  3 id  4 total (jobs of the flow; '' unless this is the last call)  5 plan  6 status
@@ -6,9 +6,14 @@
 --       time for plan and status: the guess is right if the time is in this range)  then 2 per job: number entry
 -- REPLY OK ms | TAKEN ms (another flow has the id) | SHORT ms (Redis has lost jobs of earlier calls) | OLD ms
 --       | ASK ms (the guess is wrong, or Redis has been emptied: nothing is stored, and the client must prepare the start)
--- AGAIN OK, and a flow that has started does not change
--- WHY   Nothing runs before the last call, so a start is all or nothing. The first write enters the uid in due: the
---       sweeper deletes the jobs of a client that has died. If Redis is full it refuses this write.
+-- AGAIN A repeat returns OK, and does not change a flow that has started.
+-- WHY   A flow can have more jobs than fit into one call, and its client can die between two calls. Yet a start must be
+--       all or nothing. So the earlier calls only store jobs. The last call checks that all jobs are there, writes the
+--       flow's record, and wakes the sweeper, which enqueues the first steps.
+--
+--       The first write enters the flow's uid into the key due, for an hour from now if more calls must follow. If the
+--       last call never comes, the sweeper finds the uid there and deletes the stored jobs. A full Redis refuses this
+--       write, so nothing is stored.
 local uid, id, total = ARGV[2], ARGV[3], tonumber(ARGV[4])
 local started = call('HEXISTS', record, 'revision') == 1
 local is_first = call('HLEN', meta) == 0

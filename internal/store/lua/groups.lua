@@ -1,18 +1,25 @@
--- groups: the state of some groups; reads only
+-- groups: returns the state of some groups of a queue; reads only
 -- KEYS  1 jobs HASH  2 waiting ZSET  3 fifo LIST  4 delayed ZSET  5 active HASH  6 dead ZSET  7 completed ZSET
 --       8 cancelled ZSET  9 meta HASH  10 groups HASH  11 slots HASH  12 tries HASH  13 unique HASH  14 unsorted SET
 --       15 saved HASH
--- ARGV  per item: name
--- REPLY OK ms groups, from the first on as far as the bytes go. Each is a list: state, waiting jobs, active jobs, since (when its
---       oldest waiting job was enqueued or due, in ms; 0 without one), until (µs; the end of its hold, or its next token), head,
---       settings (as in the key groups), 1 if its new jobs stay unsorted, and for a dead head what retry_refusal returns.
---       Then the default limit and the default rate
--- AGAIN the same
--- WHY   The function that the exchange uses judges the groups here too. The bodies stay in Redis.
+-- ARGV  per item: the name of a group
+-- REPLY OK ms groups default_limit default_rate. groups has a list for each of the first names, up to 1 MiB read:
+--         - the state, as judge_group in lanes.lua returns it
+--         - the numbers of waiting and of active jobs
+--         - when (ms) the oldest waiting job was enqueued or due, or 0 if no job waits
+--         - when (µs) the group's hold ends, or its rate allows the next job
+--         - the id of its head, and its settings as the key groups stores them
+--         - 1 if its new jobs have found no room in a lane: see exchange/groups/unsorted.lua
+--         - for a blocked group, why its dead head cannot be retried: see retry_refusal
+-- AGAIN The script only reads, so a repeat is harmless.
+-- WHY   An operator wants to know why the jobs of a group do not start: the group may be paused, at its limit, or
+--       blocked by a dead job. The script gets that state from judge_group, the function that decides it for claims, so
+--       both always agree. The bodies of the jobs stay in Redis.
 local default_limit, default_rate = unpack(call('HMGET', meta, 'group_active', 'group_rate'))
 local bytes = 0
 
--- oldest_in_lane looks at the first job of each part of a lane.
+-- oldest_in_lane returns since when (ms) the oldest job of a group has waited. The group's lane has one part for
+-- each priority, and only the first job of each part is read.
 local function oldest_in_lane(g)
   local from, to, since = g.low, int(g.low + lane_size - 1), nil
   while true do

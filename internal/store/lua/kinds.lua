@@ -1,9 +1,11 @@
--- kinds: the kinds of some jobs of a queue, and their bytes; reads only
+-- kinds: counts the jobs and bytes of each kind in a random sample of a queue's jobs; reads only
 -- KEYS  1 jobs HASH
--- ARGV  1 count (of jobs that are read at random; all, if there are no more)
--- REPLY OK ms size (jobs that there are) kinds (kind jobs bytes ...)
--- AGAIN about the same
--- WHY   A sample bounds the work on a large queue. The bodies stay in Redis; large ones end the sample early.
+-- ARGV  1 count (the size of the sample; a smaller queue is read completely)
+-- REPLY OK ms size (the number of all jobs in the queue) kinds (kind jobs bytes ..., for the sample)
+-- AGAIN A repeat reads another sample, and gives about the same result.
+-- WHY   Client.Kinds and the dashboard show which kinds use the memory of a queue. Reading every job of a large queue
+--       would block Redis, so the script reads a sample, and the caller scales the counts up. The sample ends early
+--       after 4 MiB of bodies. Only the sums leave Redis.
 local ids, read = call('HRANDFIELD', jobs, ARGV[1]), 0
 local kinds, count, bytes = {}, {}, {}
 for i = 1, #ids do

@@ -1,14 +1,20 @@
--- page: the next ids of a place; reads only
+-- page: returns the next page of job ids from one of a queue's sorted sets, or from its list fifo; reads only
 -- KEYS  1 waiting ZSET  2 fifo LIST  3 gaps SET  4 delayed ZSET  5 dead ZSET  6 completed ZSET  7 cancelled ZSET  8 meta HASH
--- ARGV  1 place (or fifo)  2 from  3 to (scores; in fifo: numbers)  4 score  5 id (the last ones shown, '' at first)  6 count
---       7 backwards (1: from the end of a whole sorted set)
--- REPLY OK ms list (id score ...) more (1: there may be some behind) last (score or number behind which to go on)
--- AGAIN the same
--- WHY   Goes on behind an id, also when that has left meanwhile, so none that stays is missed or shown twice. A job of
---       fifo keeps its number, and is listed there also after rank_unsorted has moved it to waiting.
+-- ARGV  1 place (the name of a sorted set, or fifo)  2 from  3 to (the range of scores; in fifo, of job numbers)
+--       4 score  5 id (where the previous page has ended; '' for the first page)  6 count
+--       7 backwards (1: go through a whole sorted set from its end)
+-- REPLY OK ms list (id score ...) more (1: further jobs may follow) last (the score or number at which this page ends)
+-- AGAIN The script only reads, so a repeat is harmless.
+-- WHY   Listings and bulk operations read a queue page by page, while nodes keep taking jobs out of it. With an offset
+--       as the cursor, they would then skip jobs. So a page continues after the score and id of the last job shown,
+--       even if that job has left meanwhile. No job that stays is missed or shown twice.
+--
+--       The list fifo has no scores, so each of its jobs has a stable number instead (see prelude.lua). A job keeps its
+--       number when rank_unsorted moves it to the sorted set waiting, and is still listed as part of fifo.
 local set = ({waiting = waiting, delayed = delayed, dead = dead, completed = completed, cancelled = cancelled})[ARGV[1]]
 local to, score, last, count = ARGV[3], ARGV[4], ARGV[5], tonumber(ARGV[6])
 
+-- line returns the reply for fifo. The jobs that have moved from fifo to waiting come first.
 local function line()
   local zero = rank(usual, from_fifo) - 1 -- the first job has the number 1
   local moved = call('ZRANGEBYSCORE', waiting, '(' .. int(zero + (tonumber(score) or 0)), to == '+inf' and '(' .. behind or int(zero + to),
@@ -27,6 +33,7 @@ local function line()
 end
 if not set then return line() end
 
+-- told returns the reply for a page of a sorted set.
 local function told(list)
   return {'OK', int(ms), list, #list == 2 * count and '1' or '0', list[#list] or ''}
 end

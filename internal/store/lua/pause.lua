@@ -1,11 +1,16 @@
--- pause: a queue hands out no jobs, or again; or at most so many at a time
+-- pause: pauses or resumes a queue, or sets its limit of active jobs
 -- KEYS  1 waiting ZSET  2 fifo LIST  3 active HASH  4 senders HASH  5 meta HASH  6 wake LIST  7 log LIST
--- ARGV  1 client  2 turn  3 age_ms (as in enqueue)  4 paused (1 or 0, '' as it is)  5 most (active at a time, 0 for no
---       limit, '' as it is)  6 who (the field paused keeps the time and the name of the first pause)
+-- ARGV  1 client  2 turn  3 age_ms (as in enqueue)  4 paused (1 pauses, 0 resumes, '' changes nothing)
+--       5 most (the limit of active jobs; 0 is no limit, '' changes nothing)
+--       6 who (the operator's name. If the queue is already paused, the time and name of the first pause stay)
 -- REPLY OK ms outcome (O) | STALE ms | OLD ms
--- AGAIN the outcome of the first time, and what was set since stays
--- WHY   A claim is one step of Redis and reads both fields there, so one that comes after this step obeys it. The limit is
---       held against the number of active jobs itself: there is no counter that a crash could leave wrong.
+-- AGAIN A repeat with the same turn returns the outcome of the first call, and does not undo later changes.
+-- WHY   An operator stops or slows down a queue on all nodes at once. The nodes need not be told: the script only
+--       writes the fields paused and limit of meta, and each claim reads both in its own atomic step. So every claim
+--       after this call obeys them. If jobs can start again, the script wakes a node.
+--
+--       A claim compares the limit with the size of the hash active. There is no separate counter that a crash could
+--       leave wrong.
 local refusal = refused(ARGV[1], ARGV[2], ARGV[3])
 if refusal then return refusal end
 local m, running = call('HMGET', meta, 'paused', 'limit', 'log'), call('HLEN', active)
@@ -20,10 +25,10 @@ if ARGV[5] ~= '' then
   if entry then note(entry, 'limit', ARGV[5]) end
 end
 
-call('ZREM', waiting, '') -- opener
+call('ZREM', waiting, '') -- opener: deletes nothing, but makes a full Redis accept the writes below
 if paused then call('HSET', meta, 'paused', paused) else call('HDEL', meta, 'paused') end
 if limit then call('HSET', meta, 'limit', limit) else call('HDEL', meta, 'limit') end
-if paused or limit then call('PERSIST', meta) end -- it expires where the queue was removed
+if paused or limit then call('PERSIST', meta) end -- meta has an expiry if the queue was removed
 call('HSET', senders, ARGV[1], ARGV[2] .. ' ' .. int(ms) .. ' O')
 ring(paused, limit, running)
 tell(entry, 'pause', ARGV[1], ARGV[2])

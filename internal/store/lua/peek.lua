@@ -1,10 +1,14 @@
--- peek: headers and tries of some jobs; reads only
+-- peek: returns the headers and the attempt histories of some jobs, without their whole payloads; reads only
 -- KEYS  1 jobs HASH  2 tries HASH  3 lines HASH
--- ARGV  1 start (how many bytes of each payload)  then per job: id
--- REPLY OK ms records (header-or-empty size tries ...), one of each per id, from the first on as far as the bytes go
---       heads (for each record the first line of its value in lines) starts (of the payloads, unless start is 0)
--- AGAIN the same
--- WHY   A list of jobs must not carry their payloads out of Redis.
+-- ARGV  1 start (how many bytes of each payload to return)  then per job: id
+-- REPLY OK ms records heads starts. They cover the first ids, up to 1 MiB of data read:
+--         records  for each job its header, the size of its payload, and its value of tries. A missing job has '' and -1
+--         heads    for each job the first line of its value in lines
+--         starts   the first bytes of each payload, unless start is 0
+-- AGAIN The script only reads, so a repeat is harmless.
+-- WHY   A list of jobs shows their kinds, times and errors. But a job's header and its payload are one value in Redis,
+--       and the payload can be large. So this script cuts the header out inside Redis, and a listing transfers no more
+--       of a payload than it shows.
 local out, heads, starts, bytes, start = {}, {}, {}, 0, tonumber(ARGV[1])
 local any_lines = call('HLEN', lines) > 0
 for i = 2, #ARGV do

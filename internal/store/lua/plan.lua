@@ -1,6 +1,10 @@
--- How the functions of transitions.lua collect their writes. That file has the steps.
+-- Redis does not roll a script back, so a script must finish all its checks before its first write. The functions
+-- of transitions.lua therefore only plan their writes, with the functions of this file. The script then calls
+-- write_moves, which sends the writes in four steps: transitions.lua defines these steps and the table planned.
 --
--- defer adds a write to a step: a function, or the arguments of many.
+-- Planning also saves commands. If 100 jobs are delayed in one call, their writes become a single ZADD.
+
+-- defer adds a write to a step. A write is a function, or a table with the arguments for the function many.
 local function defer(step, write)
   local writes = planned[step]
   if writes then
@@ -16,8 +20,8 @@ local function plan_all(step, command, key, args)
   defer(step, {command, key, args})
 end
 
--- plan adds one or two arguments to the command that a step has for a key. So many jobs share
--- one command.
+-- plan adds one or two arguments to the command that a step has for a key, so that many jobs share one command. The
+-- first call for a step and a key chooses that command.
 local function plan(step, command, key, first, second)
   local args = planned[step] and planned[step][key]
   if args then

@@ -1,15 +1,23 @@
--- reclaim: what a dead session holds -> waiting, delayed, dead or cancelled
+-- reclaim: takes the active jobs from a dead session, and makes them waiting, delayed, dead or cancelled
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 delayed ZSET  6 active HASH  7 holders HASH  8 dead ZSET
 --       9 cancelled ZSET  10 cancels SET  11 meta HASH  12 minutes HASH  13 wake LIST  14 poke LIST  15 log LIST
 --       16 ends STREAM  17 completed ZSET  18 lines HASH  19 saved HASH  20 progress HASH
--- ARGV  1 epoch  2 session  3 node  4 culprit (the job that killed the node, '' if that is not known)  then per job: id
--- REPLY OK ms moved (id place ...) looked (ids, from the first on, that were looked at) known (1: the session was marked
---       gone before) | FENCED ms epoch
--- AGAIN nothing more to do
--- WHY   Marks the session as gone before any job moves. The sweeper makes the first call without ids. After it the
---       session can claim nothing more, so the list of its jobs is complete. A crash uses an attempt only if the job
---       clearly caused it; then its earlier crashes count too. After the first two crashes a job goes to the head of its
---       class, since it has waited already. After later ones it is delayed, since it may be what kills its nodes.
+-- ARGV  1 epoch (the sweeper's election number)  2 session  3 node (its name)
+--       4 culprit (the job that has killed the node, or '' if that is not known)  then per job: id
+-- REPLY OK ms moved (id state ...) looked (how many of the first ids were examined) known (1: the session was already
+--       marked as gone) | FENCED ms epoch (of a newer sweeper)
+-- AGAIN A repeat finds nothing left to do.
+-- WHY   When a node has died, the sweeper calls this script in each queue, so that the node's jobs run again. Its first
+--       call has no ids, and only marks the session as gone. After that the session can claim nothing more, so the list
+--       of its jobs that the sweeper then reads is complete.
+--
+--       Most jobs are not the cause of a crash. After its first two crashes, a job goes to the front of its priority,
+--       because it has already waited. After later crashes it is delayed, because it may be what kills its nodes: by 4
+--       s after the third crash, by 9 s after the fourth, and so on.
+--
+--       A crash costs an attempt only if the job clearly caused it, and then the job's earlier crashes count too. There
+--       are two exceptions, which make the job dead: it may run only once, or it has seen 5 more crashes than it has
+--       attempts.
 local epoch, session, node, culprit = ARGV[1], ARGV[2], ARGV[3], ARGV[4]
 local last_epoch, paused, limit, logged, listened_until = unpack(call('HMGET', meta, 'epoch', 'paused', 'limit', 'log', 'ends'))
 if tonumber(last_epoch or 0) > tonumber(epoch) then return {'FENCED', int(ms), last_epoch} end
@@ -22,10 +30,11 @@ local entry, listening = opened(logged), has_listener(listened_until)
 local mark = not holder or string.sub(holder, 1, 4) ~= 'gone'
 if entry and mark then note(entry, 'gone', session) end
 
--- free ends the line of a crash that cost no attempt; internal/store/attempts.go reads it.
+-- free ends the error line of a crash that has cost no attempt. internal/store/attempts.go reads this text.
 local free = ', no attempt spent"'
 
--- verdict says whether a crash costs an attempt, whether it is the last one, and what its line says.
+-- verdict returns whether a crash costs an attempt, whether the job must end as dead, and the text of its error
+-- line. stalls counts the job's crashes, and allowed is its maximum of attempts.
 local function verdict(id, stalls, allowed)
   local text = 'the only suspect when the node died or was cut off'
   if id == culprit then return true, false, '"' .. text .. '"' end
@@ -35,15 +44,16 @@ local function verdict(id, stalls, allowed)
   return false, false, '"its node died or was cut off' .. free
 end
 
--- stall returns whether the job is dead, how many nodes died with it, and its new record. The lines are newest first,
--- ten at most: what a node writes with its settlement (internal/store/attempts.go).
+-- stall adds a crash to record, a job's value of tries. It returns whether the job is dead, how many crashes the
+-- job has seen, and the new record. The record has the form that nodes write (see internal/store/attempts.go), with
+-- up to ten error lines, the newest first.
 local function stall(id, record, allowed)
   local before, stalls, count, lines = match(record, '^(%d+) (%d+) %d+ (%d+)\n?(.*)$')
   before, stalls, count = tonumber(before or 0), (stalls or 0) + 1, (count or 0) + 1
   local costs, last, text = verdict(id, stalls, allowed)
   local list, crashes, spent = {''}, 1, costs and before + 1 or before
   for line in string.gmatch(lines or '', '[^\n]+') do
-    if costs and crashes < stalls and match(line, '^%d+ %d+ %S+ stalled ') then -- of this life of the job
+    if costs and crashes < stalls and match(line, '^%d+ %d+ %S+ stalled ') then -- only crashes that stalls still counts
       crashes = crashes + 1
       if string.sub(line, -#free) == free then
         spent, line = spent + 1, string.sub(line, 1, -#free - 1) .. '"'
@@ -127,7 +137,7 @@ for i = 5, #ARGV do
 end
 deactivate(stopped, marked)
 
-call('ZREM', waiting, '') -- opener
+call('ZREM', waiting, '') -- opener: deletes nothing, but makes a full Redis accept the writes below
 if mark then call('HSET', holders, session, 'gone ' .. int(ms)) end
 many('HSET', tries, newtries)
 write_moves()

@@ -1,16 +1,25 @@
--- remove: deletes jobs from any place
+-- remove: deletes jobs by id, in whatever state they are
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 gaps SET  6 delayed ZSET  7 active HASH  8 dead ZSET
 --       9 completed ZSET  10 cancelled ZSET  11 cancels SET  12 senders HASH  13 meta HASH  14 minutes HASH  15 wake LIST
 --       16 log LIST  17 results HASH  18 lines HASH  19 ends STREAM  20 timers ZSET  21 adds HASH  22 groups HASH  23 saved HASH
 --       24 output HASH
 -- ARGV  1 client  2 turn  3 age_ms (as in enqueue)  4 from (the states that a job may have, '' for any)
---       5 force (1: an active one too; 'spare': neither that nor a dead strict head)  then per job: id
--- REPLY OK ms outcomes, one letter per id: W D A X C K removed from waiting, delayed, active, dead, completed or
---       cancelled; R it is active; H it is a head; F only its id is left; M it is elsewhere than asked; N no such job; L later (too many
---       bytes for one step) | STALE ms | OLD ms
--- AGAIN the outcomes of the first time
--- WHY   An active job loses its token, so the result of its handler is stale and restores nothing. If a caller chose the
---       id, the header stays until 10 minutes after the end: another process may still repeat the enqueue.
+--       5 force (1: remove an active job too; 'spare': remove neither an active job nor the dead head of a strict group)
+--       then per job: id
+-- REPLY OK ms outcomes, with one letter per id:
+--         W, D, A, X, C, K  the job is removed; it was waiting, delayed, active, dead, completed or cancelled
+--         R                 it is active, and stays
+--         H                 it is the dead head of a strict group, and stays
+--         F                 only its reserved id is left
+--         M                 its state is not among from
+--         N                 there is no such job
+--         L                 later: the call has read too many bytes, so the client must send this id again
+--       | STALE ms | OLD ms
+-- AGAIN A repeat with the same turn returns the outcomes of the first call: see refused in prelude.lua.
+-- WHY   An operator deletes jobs together with their errors, results and output, and a deleted job must not come back.
+--       An active job loses its token, so Redis refuses the result that its handler reports later. If a caller chose
+--       the job's id, the header stays until 10 minutes after the job's end, because another process may still repeat
+--       the enqueue.
 local refusal = refused(ARGV[1], ARGV[2], ARGV[3])
 if refusal then return refusal end
 local from, force = ARGV[4], ARGV[5] == '1'
@@ -27,7 +36,7 @@ local states = {'waiting', 'delayed', 'dead', 'completed', 'cancelled'}
 local letters = {waiting = 'W', delayed = 'D', active = 'A', dead = 'X', completed = 'C', cancelled = 'K'}
 local seen, stopped, bytes, removed = {}, {}, 0, 0
 
--- where returns the state of a job. If it is not active, its place and its score follow.
+-- where returns the state of a job. Unless the job is active, the key that holds its id and its score there follow.
 local function where(id)
   if call('HEXISTS', active, id) == 1 then return 'active' end
   for j = 1, #sets do
@@ -53,7 +62,7 @@ local function remove(id)
   local reserved = remove_job(id, body, place, score)
   unblock_group(body)
   if state == 'active' then stopped[#stopped + 1] = id end
-  -- a broken promotion may have left it in delayed too
+  -- An interrupted promotion may have left the id in delayed too.
   if state == 'active' or place == waiting then withdraw(id, delayed) end
   if entry then note(entry, 'remove', id, state, reserved) end
   return letters[state]
@@ -64,7 +73,7 @@ for i = 6, #ARGV do outcomes[#outcomes + 1] = remove(ARGV[i]) end
 local all = table.concat(outcomes)
 deactivate(stopped, stopped)
 
-call('ZREM', waiting, '') -- opener
+call('ZREM', waiting, '') -- opener: deletes nothing, but makes a full Redis accept the writes below
 write_moves()
 call('HSET', senders, ARGV[1], ARGV[2] .. ' ' .. int(ms) .. ' ' .. all)
 add_count('removed', removed)

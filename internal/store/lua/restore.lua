@@ -1,11 +1,13 @@
--- restore: undoes retire, for a queue that gets jobs again
+-- restore: undoes retire.lua for a removed queue that gets jobs again
 -- KEYS  1 tries HASH  2 holders HASH  3 senders HASH  4 cancels SET  5 meta HASH  6 minutes HASH  7 wake LIST  8 poke LIST
 --       9 log LIST  10 relayed ZSET
 -- ARGV  1 client
--- REPLY OK ms was (1: it was marked)
--- AGAIN nothing more to do
--- WHY   A client sends this after the reply RETIRED, when it has registered the queue again. The keys of a queue in use
---       must not expire.
+-- REPLY OK ms was (1: the queue was marked as removed)
+-- AGAIN A repeat changes nothing more.
+-- WHY   A removed queue has the mark retired, and its remaining keys expire after an hour. A producer may still enqueue
+--       there, and then gets the reply RETIRED. It registers the queue again, calls this script, and repeats the
+--       enqueue. The script deletes the mark and the expiries, because the keys of a queue that is in use must not
+--       expire.
 local m = call('HMGET', meta, 'retired', 'log')
 call('HLEN', tries) call('HLEN', holders) call('HLEN', senders) call('SCARD', cancels) call('HLEN', minutes)
 call('LLEN', wake) call('LLEN', poke) call('ZCARD', relayed)

@@ -1,17 +1,30 @@
--- revive: dead -> waiting or delayed, with all attempts again
+-- revive: retries dead jobs. They get all their attempts back, and become waiting or delayed
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 gaps SET  6 active HASH  7 dead ZSET  8 senders HASH
 --       9 meta HASH  10 minutes HASH  11 wake LIST  12 log LIST  13 delayed ZSET  14 completed ZSET  15 cancelled ZSET
 --       16 unique HASH  17 lines HASH  18 poke LIST  19 timers ZSET  20 saved HASH
--- ARGV  1 client  2 turn  3 age_ms (as in enqueue)  4 priority ('' keeps it), then v to delete the saved values,
---       then k to keep the job after its end (see kept_after_repair)  5 step_us (between due times; 0: all wait
---       at once)  6 start_ms (of the spread, 0: now)  7 offset_us (of the first job from the start)  then per job: id
--- REPLY OK ms outcomes, one letter per id: O revived, N not dead, D another job has its unique key, X it has expired,
---       E it would expire before it is due, S a newer job has replaced it, L later (too many bytes for one step).
---       With a step, ' <start_ms> <offset_us>' for the next call follows | STALE ms | OLD ms
--- AGAIN the outcomes of the first time
--- WHY   The counts start again, and the errors stay readable. The first write adds data: if Redis is full it refuses
---       this one, and nothing has moved. A spread job is delayed also if it is due already, or it would overtake those that
---       are not promoted yet. Its header keeps the first due time, so that a retry never extends an expiry.
+-- ARGV  1 client  2 turn  3 age_ms (as in enqueue)
+--       4 priority ('' keeps it), then v to delete the saved values, then k to apply kept_after_repair
+--       5 step_us (the time between the due times of two jobs; with 0, all jobs wait at once)
+--       6 start_ms (when the spread begins; 0 is now)  7 offset_us (from that start to the first job of this call)
+--       then per job: id
+-- REPLY OK ms outcomes, with one letter per id:
+--         O  the job is revived
+--         N  it is not dead
+--         D  another job holds its unique key
+--         X  it has expired
+--         E  it would expire before it is due
+--         S  a newer job has replaced it
+--         L  later: the call has read too many bytes, so the client must send this id again
+--       With a step, ' <start_ms> <offset_us>' for the next call follows the letters | STALE ms | OLD ms
+-- AGAIN A repeat with the same turn returns the outcomes of the first call: see refused in prelude.lua.
+-- WHY   After the cause of a failure is fixed, an operator retries the dead jobs. Their counts of attempts and crashes
+--       start again at 0, and their old errors stay readable.
+--
+--       The jobs can be spread over time, for example one every 100 ms. A job of a spread is delayed even if it is
+--       already due, because it would otherwise overtake the earlier jobs that are not promoted yet. Its header keeps
+--       the first due time, so that a retry never extends an expiry.
+--
+--       The first write adds data, so a full Redis refuses that write, and nothing has moved.
 local refusal = refused(ARGV[1], ARGV[2], ARGV[3])
 if refusal then return refusal end
 local paused, limit, logged = unpack(call('HMGET', meta, 'paused', 'limit', 'log'))
@@ -25,8 +38,9 @@ check_keys('LLEN', fifo, wake)
 check_keys('SCARD', gaps)
 local entry = opened(logged)
 
--- retake returns the field and value of a unique job in unique, or the field alone if a
--- living job has the key. A time that holds the key goes on.
+-- retake returns the field and the new value with which a unique job takes its key in the hash unique again. It
+-- returns only the field if an unfinished job holds that key. If the key is held until a certain time, the new
+-- value keeps that time.
 local taken, added = {}, {}
 local function retake(id, body)
   local hash, mark = unique_of(body)
@@ -36,8 +50,8 @@ local function retake(id, body)
   return hash, id .. (timed or '') .. (mark ~= '' and ' w' or '')
 end
 
--- next_due returns the due time (ms) of the next job. Redis sorts equal times by id, so an ordered
--- job gets a later millisecond than the one before it in its group.
+-- next_due returns the due time (ms) of the next job of a spread. Redis sorts equal times by id, so an ordered job
+-- gets a later millisecond than the previous job of its group.
 local last_due, last_ordered = {}, nil
 local function next_due(body)
   local name, order = group_of(body)
@@ -45,7 +59,7 @@ local function next_due(body)
   return order and last_due[name] == due and due + 1 or due
 end
 
--- spread delays a job until a time of next_due. A head stays the head of its group meanwhile.
+-- spread delays a job until due, a result of next_due. The head of an ordered group stays its head meanwhile.
 local function spread(id, body, due)
   local name, order = group_of(body)
   if order then last_due[name], last_ordered = due, due end
@@ -64,7 +78,8 @@ local function change_header(id, body)
   return new_body
 end
 
--- without_values returns the body of a job that starts from zero.
+-- without_values discards the saved values of a job, so that the job starts from the beginning, and returns its new
+-- body.
 local restarted = {}
 local function without_values(id, body)
   body = without_saved_mark(body)
@@ -115,7 +130,8 @@ end
 if step == 0 then admit(ids, classes) end
 withdraw_all(ids, dead)
 local all = table.concat(outcomes)
-if last_ordered then offset = math.max(offset, (last_ordered + 1 - start) * 1000) end -- the next call does not know its group
+-- The next call does not know the groups of these jobs, so it must begin after the last ordered job.
+if last_ordered then offset = math.max(offset, (last_ordered + 1 - start) * 1000) end
 if step > 0 then all = all .. ' ' .. int(start) .. ' ' .. int(offset) end
 
 many('HSET', jobs, new_bodies)

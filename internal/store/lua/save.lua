@@ -1,13 +1,23 @@
--- save: reads the values and signals of an active job, or stores one value
+-- save: stores one value of an active job, or returns all its saved values and signals
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 active HASH  5 cancels SET  6 saved HASH  7 meta HASH  8 log LIST
--- ARGV  1 id  2 token  3 name (a read ends before it)  4 number (rises within an attempt)  5 value (JSON)
---       6 keeps_time (optional: the time of the last write stays, so the timeout does not start again)
--- REPLY OK ms verdict (O; X the job is marked to be cancelled; S stale; W the name is that of a wait or a signal; F the
---       values are too large; M too many names; A the job may add jobs to its flow) and, for O, the job's value of
---       saved after a read, or 1 if the stored value is new
--- AGAIN the same; a lower number changes nothing
--- WHY   Only the token of the current attempt may write, so a worker that was replaced changes nothing. It works when
---       Redis is full, like a result. A read ends each overdue wait, so that a name has only one outcome.
+-- ARGV  1 id  2 token  3 name (a call that only reads has no arguments from here on)
+--       4 number (rises with each save of an attempt)  5 value (JSON)
+--       6 keeps_time (optional: the time of the last write stays, so that the timeout does not start again)
+-- REPLY OK ms verdict, which is one of:
+--         O  done. After a read, the job's entry in saved follows. After a write, 1 follows if the value is new
+--         X  somebody has cancelled the job
+--         S  stale: the attempt no longer owns the job
+--         W  the name belongs to a wait or a signal
+--         F  the values would be too large
+--         M  there would be too many names
+--         A  the job may add jobs to its flow, and so cannot save values
+-- AGAIN A repeat gives the same reply. A save with a lower number changes nothing.
+-- WHY   A long job saves values as checkpoints, so that its next attempt can resume from them after a crash.
+--       savedvalues.go describes their format. Only the token of the job's current attempt may write, so a worker that
+--       has lost the job changes nothing. Like the report of a result, a save works on a full Redis.
+--
+--       A read turns each wait whose deadline has passed into the signal null. So a late signal cannot change an
+--       outcome that the handler has already seen.
 local id, token, name, number, value, keeps_time = ARGV[1], ARGV[2], ARGV[3], ARGV[4], ARGV[5], ARGV[6]
 if call('HGET', active, id) ~= token then return {'OK', int(ms), 'S'} end
 if call('SISMEMBER', cancels, id) == 1 then return {'OK', int(ms), 'X'} end
@@ -27,7 +37,7 @@ if saver ~= fence then
   advanced = '-'
 end
 
--- after_read returns the entry without its overdue waits.
+-- after_read returns the job's entry with each overdue wait replaced by the signal null.
 local function after_read()
   local ended = string.gsub(text, '\n(%S+) %?(%d+) ', function(wait, deadline)
     if tonumber(deadline) > ms then return end
@@ -37,7 +47,9 @@ local function after_read()
   return ended ~= text and stamped(ended) or text
 end
 
--- forgiven returns the job's value of tries after a new value, if that changes it. AttemptHistory.advanced has the same rule.
+-- forgiven is called when an attempt saves its first new value, which shows that the job advances. It resets the
+-- job's count of interruptions in a row, and its count of crashes unless the job has had 100 errors. It returns the
+-- new value of tries, or false if that is unchanged. AttemptHistory.advanced has the same rule.
 local function forgiven(record)
   local reset = string.gsub(record, '(\n%d+ %d+ %S+ interrupted%p)%d+', '%10', 1)
   if tonumber(match(record, '^%d+ %d+ %d+ (%d+)') or 0) < 100 then reset = string.gsub(reset, '^(%d+) %d+', '%1 0') end
@@ -67,7 +79,7 @@ else
   if new_text == text then return {'OK', int(ms), 'O', text} end
 end
 
-call('ZREM', waiting, '') -- opener
+call('ZREM', waiting, '') -- opener: deletes nothing, but makes a full Redis accept the writes below
 call('HSET', saved, id, new_text)
 if new_body then call('HSET', jobs, id, new_body) end
 if new_record then call('HSET', tries, id, new_record) end

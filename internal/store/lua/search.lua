@@ -1,12 +1,18 @@
--- search: which of some jobs have a text in their payload and pairs in their metadata; reads only
+-- search: returns which of the given jobs have a text in their payload and certain pairs in their metadata; reads only
 -- KEYS  1 jobs HASH
--- ARGV  1 text (or '')  2 marks (of the pairs, between spaces)  3 budget (bytes)  4 escape (how the JSON escapes begin that
---       can hide the text)  5 second  6 third (other spellings of the text, or '')  then per job: id
--- REPLY OK ms read (how many jobs, from the first on) hits (their numbers, from 0) undecided (number body ...)
--- AGAIN the same
--- WHY   The size of a body is known only after it was read. The body that exceeds the budget ends the step, and
---       the caller searches it: 1 MB can take 11 ms here. A mark may also stand in a group or a key, so the caller checks the pairs again.
---       The caller also searches the payloads with escapes, so that Redis does not have to decode them.
+-- ARGV  1 text (or '')  2 marks (the pairs as a header stores them, separated by spaces)  3 budget (bytes to read)
+--       4 escape (the beginning of the JSON escapes that can hide the text)
+--       5 second  6 third (other spellings of the text, or '')  then per job: id
+-- REPLY OK ms read (how many of the first jobs were read) hits (their indices, from 0)
+--       undecided (index body ..., for the jobs that the caller must search itself)
+-- AGAIN The script only reads, so a repeat is harmless.
+-- WHY   An operator searches a queue for jobs, for example by an order number. The script searches inside Redis, so
+--       that most payloads need not be transferred. But Redis serves nobody else meanwhile, and searching 1 MB can take
+--       11 ms. So the script leaves three things to the caller:
+--       - The body that exceeds the budget ends the call, and is returned as undecided. Its size is known only after it
+--         was read.
+--       - A payload with escapes that can hide the text is returned too, so that Redis need not decode JSON.
+--       - A mark can also occur in the name of a group or a key, so the caller compares the metadata of each hit again.
 local text, budget, find = ARGV[1], tonumber(ARGV[3]), string.find
 local marks, hits, undecided, count = {}, {}, {}, 0
 for mark in string.gmatch(ARGV[2], '[^ ]+') do marks[#marks + 1] = mark end

@@ -1,18 +1,31 @@
--- trim: deletes expired jobs and old entries
+-- trim: deletes the jobs whose retention is over, dead jobs above the limit, and outdated entries of a queue
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 gaps SET  6 delayed ZSET  7 active HASH  8 holders HASH
 --       9 senders HASH  10 dead ZSET  11 completed ZSET  12 cancelled ZSET  13 meta HASH  14 minutes HASH  15 log LIST
 --       16 unique HASH  17 results HASH  18 progress HASH  19 lines HASH  20 relayed ZSET  21 adds HASH  22 groups HASH
 --       23 saved HASH  24 output HASH  25 texts ZSET
--- ARGV  1 epoch  2 dead_limit (of a queue that sets none; '': no limit)  3..5 cursors of holders, senders, minutes
---       6 is_strict (1: that limit also holds for young jobs)
--- REPLY OK ms forgotten dropped (ids taken out of dead) swept cursors (3, 0: at the end) excess (jobs above the limit
---       that a further call must look at) keys (fields in unique) young (dropped before their 7 days)
---       has_output (1: the queue needs trimoutput.lua) | FENCED ms epoch
--- AGAIN nothing more to do
--- WHY   Limited to 100 jobs of each set and one step of each cursor a call. Never removes the body of a job that waits,
---       is delayed or active: a job can be enqueued again under the same id. If a caller chose the id of a dropped dead
---       job, its header stays for the rest of 10 minutes: another process may still repeat the enqueue. The script
---       reads the memory itself, so it judges the master that has the queue, and stops as soon as there is room.
+-- ARGV  1 epoch (the sweeper's election number)  2 dead_limit (for a queue that has no such setting; '' is no limit)
+--       3..5 cursors (in holders, senders and minutes)  6 is_strict (1: dead_limit also holds for jobs under 7 days old)
+-- REPLY OK ms, followed by:
+--         forgotten   the number of deleted jobs
+--         dropped     the ids that were taken out of dead
+--         swept       the number of other deleted entries
+--         cursors     the three cursors for the next call; 0 at the end
+--         excess      how many dead jobs above the limit a further call must examine
+--         keys        the number of fields in unique
+--         young       how many jobs were dropped before they were dead for 7 days
+--         has_output  1 if the queue needs trimoutput.lua
+--       | FENCED ms epoch (of a newer sweeper)
+-- AGAIN A repeat deletes only what is still left.
+-- WHY   A queue's jobs share a few hashes, so Redis cannot expire them one by one. Without this script, ended jobs and
+--       the records of old clients and sessions would fill the memory. The sweeper calls it regularly for each queue.
+--       To stay short, a call deletes at most 100 jobs of each state, and takes one step of each cursor.
+--
+--       The script never deletes the body of a waiting, delayed or active job, because the id of an ended job can be
+--       enqueued again. If a caller chose the id of a dropped dead job, its header stays until 10 minutes after the
+--       job's end, because another process may still repeat the enqueue.
+--
+--       The script reads the use of memory itself. So it judges the master that has this queue, and stops dropping
+--       young dead jobs as soon as there is room.
 local WEEK_MS = 604800000
 local last_epoch, logged, last_cursor, listened_until, dead_limit, saves, outputs =
   unpack(call('HMGET', meta, 'epoch', 'log', 'unique_cursor', 'ends', 'dead_limit', 'saves', 'outputs'))
@@ -52,8 +65,9 @@ end
 -- short_of_memory says whether Redis uses over 70 % of its memory. It says no if that is unknown.
 local function short_of_memory() return (memory_used() or 0) > 0.7 end
 
--- limit_dead drops the oldest dead jobs above the limit. A job that is younger than a week goes only
--- above ten times the limit, or if memory is short. A strict head stays, and the next call begins behind it.
+-- limit_dead drops the oldest dead jobs above the limit. With a limit of 1,000, for example, jobs that have been
+-- dead for a week are dropped down to 1,000. Younger jobs are dropped only down to 10,000, unless memory is short
+-- or is_strict is set. The dead head of a strict group stays, and the next call begins behind it.
 local excess, young, dead_cursor = 0, 0, nil
 local function limit_dead(limit, is_strict)
   local size = call('ZCARD', dead)
@@ -88,7 +102,8 @@ local most_dead = tonumber(dead_limit or ARGV[2])
 if most_dead then limit_dead(most_dead, not dead_limit and ARGV[6] == '1') end
 if length > 0 and length == missing then clear_fifo() end
 
--- one step through a hash: the fields that old() names
+-- step scans the next part of a hash, and returns the fields for which old(field, value) is true. It adds the new
+-- cursor to cursors.
 local swept, cursors = 0, {}
 local function step(hash, cursor, old)
   local page = call('HSCAN', hash, cursor, 'COUNT', 200)
@@ -107,13 +122,14 @@ local keys = call('HLEN', unique)
 local oldkeys = keys > 0 and step(unique, last_cursor or '0', function(_, v)
   return tonumber(match(v, ' (%d+)') or 0) <= ms and not keyholder(v)
 end) or {}
-local key_cursor = keys > 0 and table.remove(cursors) -- meta keeps it, so a new sweeper goes on
+local key_cursor = keys > 0 and table.remove(cursors) -- meta keeps this cursor, so that a new sweeper continues there
 
 local oldreceipts = call('ZRANGEBYSCORE', relayed, '-inf', ms, 'LIMIT', 0, 200)
 swept = swept + #oldreceipts
 
--- Killed nodes and older releases leave output behind. A sample finds it: a scan would read the large values too.
--- A call that has many jobs to delete leaves that to a later one.
+-- Killed nodes and older releases can leave results, progress and log lines of jobs that are gone. leftover looks
+-- for them in a random sample of up to 200 fields, because a scan would read the large values too. It returns the
+-- ids for which owned is false. A call that has deleted 100 jobs leaves this search to a later call.
 local function leftover(hash, owned, fields)
   local out, size = {}, math.min(fields or call('HLEN', hash), 200)
   for _, id in ipairs(size > 0 and call('HRANDFIELD', hash, int(size)) or {}) do
@@ -133,7 +149,8 @@ local left = forgotten < 100 and call('EXISTS', results, progress, adds) > 0 and
 local function is_stored(id) return call('HEXISTS', jobs, id) == 1 end
 local left_lines = forgotten < 100 and leftover(lines, is_stored, call('HLEN', lines) - call('ZCARD', dead)) or {}
 
--- A block of a text names its job. A block without the field of its job is deleted alone.
+-- Output is stored in blocks, whose fields begin with the job's id. If the job is gone, all its output is deleted.
+-- If the job's own field in output is missing too, only the block that was found is deleted.
 local seen_texts, lone_blocks = {}, {}
 for _, field in ipairs(outputs and forgotten < 100 and call('HRANDFIELD', output, '200') or {}) do
   local id = match(field, '^%S*')
@@ -143,9 +160,12 @@ for _, field in ipairs(outputs and forgotten < 100 and call('HRANDFIELD', output
   end
 end
 
--- old_values returns those of a sample of saved whose jobs have ended, 10 minutes after their last write: a retried
--- flow enqueues its job again. A deferred job of a flow is cancelled, and keeps them. Many jobs may wait for days, so a
--- small sample comes first.
+-- old_values returns the ids in a random sample of saved whose jobs have ended, and whose last write is over 10
+-- minutes ago. The delay is needed because a retried flow enqueues its job again. A cancelled job of a flow may
+-- only be deferred, so it keeps its values.
+--
+-- Many jobs may wait for days with saved values. So the first sample has only 3 ids, and a sample of 200 follows
+-- only if the first has found something.
 local function old_values(size)
   local out, bytes = {}, 0
   for _, id in ipairs(call('HRANDFIELD', saved, size)) do
@@ -161,7 +181,7 @@ end
 local values = saves and forgotten < 100 and call('HLEN', saved) > 0 and old_values('3') or {}
 swept = swept + #values
 
-call('ZREM', waiting, '') -- opener
+call('ZREM', waiting, '') -- opener: deletes nothing, but makes a full Redis accept the writes below
 write_moves()
 many('HDEL', holders, oldholders)
 many('HDEL', senders, oldsenders)

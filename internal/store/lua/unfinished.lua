@@ -1,12 +1,19 @@
--- unfinished: the next of the jobs that are waiting, delayed or active; reads only
+-- unfinished: returns the next batch of a queue's waiting, delayed and active jobs; reads only
 -- KEYS  1 jobs HASH  2 waiting ZSET  3 fifo LIST  4 gaps SET  5 delayed ZSET  6 active HASH  7 dead ZSET  8 completed ZSET
 --       9 cancelled ZSET
--- ARGV  1 cursor (0 at first; '' asks only for the sizes)  2 at_once (up to so many jobs are read in one step)
---       3 budget (bytes)  4 group (jobs of other groups may be left out; '' for all)
--- REPLY OK ms cursor (0 at the end) waiting (id ...) delayed (id score ...) active (id token ...) | OK ms and the three sizes
--- AGAIN the same
--- WHY   A walk through one state after the other misses a job that moves to where it has been. A job stays in the hash
---       jobs wherever it moves, so a scan of that misses none. It also has to read the ended jobs, so few jobs are read at once.
+-- ARGV  1 cursor (0 for the first call; '' asks only for the numbers of jobs)
+--       2 at_once (a queue with up to so many unfinished jobs is read in a single call)
+--       3 budget (bytes to read)  4 group (jobs of other groups may be left out; '' for all)
+-- REPLY OK ms cursor (0 at the end) waiting (id ...) delayed (id score ...) active (id token ...)
+--       | OK ms and the numbers of waiting, delayed and active jobs
+-- AGAIN The script only reads, so a repeat is harmless.
+-- WHY   A bulk operation on unfinished jobs must find each of them, although the jobs keep changing their states. If it
+--       read one state after the other, it would miss a job that moves to a state that it has already read, such as an
+--       active job that fails and is delayed.
+--
+--       A job stays in the hash jobs in every state, so a scan of that hash misses none. But the scan also has to read
+--       the bodies of ended jobs. So a queue with few unfinished jobs is instead read from the keys of the three
+--       states, in one atomic step.
 local cursor, budget, group = ARGV[1], tonumber(ARGV[3]), ARGV[4]
 local queued, later, running = call('ZCARD', waiting) + call('LLEN', fifo), call('ZCARD', delayed), call('HLEN', active)
 if cursor == '' then return {'OK', int(ms), math.max(backlog(waiting, fifo, gaps), 0), later, running} end
@@ -32,7 +39,7 @@ for _ = 1, 80 do -- a few bodies at a time, since each may be large
   if cursor == '0' or budget <= 0 then break end
 end
 
--- take_out moves the jobs that a key has from ids to its result (id value ...).
+-- take_out removes the jobs that are in key from ids, and returns them as (id value ...).
 local function take_out(command, key, size)
   local found, rest = {}, {}
   if size == 0 then return found end

@@ -1,13 +1,20 @@
 
--- Own function: to create a function, Lua searches a list for each local variable that it uses. The keys and
--- call stand last in that list, and need no search once they belong to an outer function. That saves a
--- quarter of an empty call.
+-- A call that the short path has not answered begins the general steps of the exchange here. Redis does not roll a
+-- script back, so open first reads every key that the steps may write. A key of the wrong type then fails the call
+-- before anything has changed. What open reads goes into the table queue, so that later steps can skip the commands
+-- for empty keys.
 
-local counts = {completed = 0, failed = 0, retried = 0, dead = 0, cancelled = 0, stale = 0, promoted = 0, orphans = 0, expired = 0} -- of this call
-local counters = {'completed', 'failed', 'retried', 'dead', 'cancelled', 'stale', 'promoted', 'orphans'} -- the frequent ones
+-- Own function: WithPrelude puts the rest of the script into a function, which saves a quarter of an empty call. To
+-- create a function, Lua searches a list for each local variable that the function uses. The keys and call stand
+-- last in that list, and need no search once they belong to an outer function.
 
--- open checks all keys and returns what the steps need to know of the queue. The steps keep
--- its fields running, ranked, tried and postponed up to date.
+-- what this call has done
+local counts = {completed = 0, failed = 0, retried = 0, dead = 0, cancelled = 0, stale = 0, promoted = 0, orphans = 0, expired = 0}
+-- the frequent counts, whose totals open reads from meta
+local counters = {'completed', 'failed', 'retried', 'dead', 'cancelled', 'stale', 'promoted', 'orphans'}
+
+-- open checks all keys, and returns what the steps need to know of the queue. The steps keep the fields running,
+-- ranked, tried and postponed of that table up to date.
 local function open()
   local fields = call('HMGET', meta, 'fence', 'paused', 'limit', 'log', 'ends', 'claimed', 'grouped', 'saves', 'outputs', unpack(counters))
   local fence, paused, limit, logged, listened_until, claimed, grouped, saves, outputs = unpack(fields)
@@ -35,19 +42,22 @@ local function open()
   local queue = {
     fence = tonumber(fence or 0), paused = paused, limit = limit, claimed = claimed or 0,
     fields = fields, -- of meta; the last ones are the counters
-    running = running, marks = marks, -- active jobs, and those of them to be cancelled
-    delayed = later > 0, first = first, late = late, poked = poked, -- the first due time, and jobs that are overdue
-    ranked = ranked > 0, -- waiting may have entries
+    running = running, marks = marks, -- how many jobs are active, and how many of them are in cancels
+    -- first is the earliest score in delayed, and late lists the jobs that are overdue by 100 ms.
+    delayed = later > 0, first = first, late = late, poked = poked,
+    ranked = ranked > 0, -- the sorted set waiting may have entries
     postponed = 0, -- more than 0 if this call delays jobs
     tried = tried, gappy = gap_count > 0, woken = woken, -- whether tries, gaps and wake have entries
-    sound = sound, -- no job lacks its body, and none is in two places
+    sound = sound, -- the sizes add up, so no job lacks its body or is in two places
     entry = entry,
     listening = has_listener(listened_until), -- somebody listens for the ends of all jobs
     settled = results and {}, -- the attempts with output that settle has ended: {id, token, state, time, output, verb}
-    reported = results and {}, -- the ids whose progress output deletes
+    reported = results and {}, -- the ids whose progress store_output deletes
     last_attempts = lines and {}, -- of the kept jobs that settle has ended (id token ...)
     grouped = grouped, timed = groups and call('ZCARD', timers) > 0,
-    holds = groups and {}, -- by id: for how many ms a settled attempt holds its group, or minus its fence if it has not started
+    -- By id: for how many ms a settled attempt holds its group, or its negated fence if the attempt has not
+    -- started.
+    holds = groups and {},
   }
   if saves then queue.saves = true end -- jobs of this queue have saved or waited
   if outputs and output and call('HLEN', output) > 0 then queue.has_texts = true end

@@ -1,4 +1,9 @@
--- reply counts what was done, stores the terms of the claims, wakes others if work is left, and returns the answer.
+-- reply counts what the call has done, and builds its answer. It is the last step of every exchange that has not
+-- taken the short path. start.lua explains the parts of the answer under REPLY.
+--
+-- It also tells others what this call has left for them. If jobs still wait, it wakes another node. If the call has
+-- delayed a job that is due before all others, it wakes the sweeper, which would otherwise sleep too long. And it
+-- lists the session's active jobs that somebody has cancelled, so that the node stops their handlers.
 local function reply(queue, verdicts, got)
   if store_terms then store_terms(got) end
   local entry, before_counters = queue.entry, #queue.fields - #counters
@@ -15,9 +20,10 @@ local function reply(queue, verdicts, got)
   add_count('expired', counts.expired)
   add_count('stalled', counts.stalled or 0)
   if #set > 0 then call('HSET', meta, unpack(set)) end
-  local queued = (queue.ranked and call('ZCARD', waiting) or 0) + call('LLEN', fifo) -- with gaps
+  local queued = (queue.ranked and call('ZCARD', waiting) or 0) + call('LLEN', fifo) -- including gaps
   local throttled = got.throttled and queued > 0 and int(queue.gappy and queued - call('SCARD', gaps) or queued) .. ' ' .. got.cause or nil
-  if got.throttled then queued, queue.gappy = 0, false end -- or the nodes would ask without a pause
+  -- Report no backlog if all jobs are throttled, because the nodes would otherwise ask again without a pause.
+  if got.throttled then queued, queue.gappy = 0, false end
   if queued > 0 and not queue.woken then ring(queue.paused, queue.limit, queue.running) end
   local earliest = (queue.delayed or queue.postponed > 0) and call('ZRANGE', delayed, '0', '0', 'WITHSCORES')[2]
   if earliest and queue.postponed > 0 and not queue.poked and (not queue.first or tonumber(earliest) < tonumber(queue.first)) then call('LPUSH', poke, '1') end
@@ -32,7 +38,8 @@ local function reply(queue, verdicts, got)
     end
   end
   local more = got.more or queue.standby and ''
-  if more then got.again, throttled = got.again or '', throttled or '' end -- nil would end the reply
+  -- A nil would end the array that Redis returns.
+  if more then got.again, throttled = got.again or '', throttled or '' end
   return {gone and 'GONE' or 'OK', int(ms), verdicts, got.jobs, queue.paused or '', mine,
     queue.gappy and queued - call('SCARD', gaps) or queued, earliest or '', got.passed, got.since, got.tries, queue.limit or '', got.again, throttled,
     more, queue.standby}

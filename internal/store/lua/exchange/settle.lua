@@ -1,8 +1,14 @@
--- outcome is how the attempt that is being settled has ended. record is the new value of tries, if any.
+-- This part of the exchange applies the results that a node reports, which is called settling. For each result,
+-- settle checks that its token still owns the job. It then completes the job, delays it for a retry, returns it to
+-- waiting, or ends it as dead or cancelled. The node has decided which: its act (see ARGV in start.lua) says so, so
+-- most results need no read of the job's body.
+--
+-- outcome is the parsed act of the result that is being settled. Its field record is the job's new value of tries,
+-- if there is one.
 local outcome = {text = false, verb = false, is_resent = false, delay_ms = 0, class_ = '', record = false}
 
--- read_act reads the act of a result into outcome: see ARGV. It returns the parts before the verb, if
--- there are any: the field of the job in unique, its output, and for how many ms it holds its group.
+-- read_act parses an act into outcome. It returns the optional parts that stand before the verb: the job's field in
+-- the hash unique, the attempt's output, and for how many ms the attempt holds its group.
 local BYTE_HOLD, BYTE_OUTPUT, BYTE_UNIQUE = 33, 43, 35 -- these parts begin with !, + and #
 local UNIQUE_FIELD_SIZE = 22
 local function read_act(text)
@@ -24,8 +30,8 @@ local function read_act(text)
   return unique_field, output, hold_ms
 end
 
--- body_of returns the body of result j. The following results will need their bodies too if they have the same act, or
--- if their jobs have output, so it reads some of them in the same command.
+-- body_of returns the body of the job of result j. The following results will need their bodies too if they have
+-- the same act, or if their jobs have output. So it reads up to 16 bodies in one command.
 local BODIES_AT_ONCE = 16
 local result_bodies, bodies_from, bodies_to = nil, 0, 0
 local has_text -- for each result, once finish_for_followers has asked
@@ -53,11 +59,11 @@ local finish_for_followers = queue.has_texts and function(j, state, announced)
   return body and finish_followed(ids[j], state, body, announced)
 end
 
--- The next three functions move a job. Each returns its new state; when it is due, or until when it
--- is kept; and true if it was cancelled in spite of its outcome.
+-- The next three functions move a job. Each returns the job's new state, and then when the job is due or until when
+-- it is kept. A third result is true if the job was cancelled in spite of its outcome.
 --
--- complete ends the job of result j as the node says, so it mostly reads no body. A job that was removed
--- meanwhile does not come back.
+-- complete completes the job of result j. The act says how long the job is kept, so the body is mostly not read. A
+-- job that was removed meanwhile does not come back.
 local function complete(queue, j, announced, may_have_text)
   local id, keep_ms, header = ids[j], outcome.delay_ms, nil
   counts.completed = counts.completed + 1
@@ -81,7 +87,8 @@ local function cancel(j, announced, may_have_text)
   return 'cancelled', kept_until or finish(id, 'cancelled', call('HGET', jobs, id) or '', announced), true
 end
 
--- move_unfinished is for all other verbs. A unique job does not run again if a newer job has taken its key.
+-- move_unfinished handles every verb other than VERB_COMPLETE. A unique job does not run again if a newer job has
+-- taken its key.
 local function move_unfinished(queue, id, announced, is_unique)
   local verb = outcome.verb
   local body = is_unique and verb ~= VERB_EXPIRE and verb ~= VERB_DEAD and verb ~= VERB_LAST_STALL and call('HGET', jobs, id)
@@ -117,9 +124,12 @@ local function move_unfinished(queue, id, announced, is_unique)
   return 'delayed', due
 end
 
--- keep_attempt collects what later steps store of an attempt: its output, and its token if the job has
--- ended and is kept. An expired job has not run, and a header without output only reserves the id.
--- So does one whose attempt has only a lease to delete, which is the usual job of a pull worker.
+-- keep_attempt collects what later steps store of an attempt: its output, and its token if the job has ended and is
+-- kept.
+--
+-- No token is stored for an expired job, which has not run, or for a job without output of which only the header
+-- stays to reserve its id. The usual job of a pull worker is of that second sort, except that its lease must be
+-- deleted from progress. Its output is ONLY_PROGRESS.
 local ONLY_PROGRESS = 'p 0 0\t'
 local function keep_attempt(queue, id, token, state, time, output)
   if output == ONLY_PROGRESS and outcome.class_ == CLASS_HEADER_ONLY and state == 'completed' and time and not queue.saves and not queue.has_texts then
@@ -143,7 +153,7 @@ local function keep_attempt(queue, id, token, state, time, output)
   end
 end
 
--- note_settled adds result j to the log. token is the one that it came with.
+-- note_settled adds result j to the log. token is the token that the result came with.
 local function note_settled(entry, j, token, is_cancelled, state, time)
   local verb, fence, owner = is_cancelled and VERB_CANCEL or outcome.verb, halves(held[j])
   local due, kept_until = state == 'delayed' and int(time) or '-', state ~= 'delayed' and time and int(time) or '-'
@@ -151,7 +161,8 @@ local function note_settled(entry, j, token, is_cancelled, state, time)
     attempts(outcome.record or call('HGET', tries, ids[j])), due, kept_until, token ~= held[j] and halves(token) or '-')
 end
 
--- refuse_stale counts a result whose token is not valid, unless it may be a copy of one that was applied.
+-- refuse_stale counts a result whose token is not valid. It does not count a result that was sent twice, because
+-- the first copy may have been applied.
 local function refuse_stale(queue, id, token, is_duplicate)
   local maybe_copy = is_duplicate or outcome.is_resent
   if not maybe_copy then counts.stale = counts.stale + 1 end
@@ -160,7 +171,8 @@ local function refuse_stale(queue, id, token, is_duplicate)
   note(queue.entry, 'stale', id, fence, owner, maybe_copy and string.lower(outcome.verb) or outcome.verb)
 end
 
--- write_results begins the writes of an exchange. new_tries is a list (id value ...).
+-- write_results makes the first writes of an exchange, and stores the session's turn. new_tries is a list (id value
+-- ...).
 local function write_results(new_tries)
   call('ZREM', waiting, '') -- opener: what follows may be written when Redis is full
   many('HSET', tries, new_tries)
@@ -168,7 +180,8 @@ local function write_results(new_tries)
   if holder_after then call('HSET', holders, session, holder_after) end
 end
 
--- release_keys deletes the unique keys of ended jobs, unless another job or a time holds them.
+-- release_keys deletes the unique keys of ended jobs. A key stays if another job has taken it, or if it is held
+-- until a certain time.
 local function release_keys(fields, owners, entry)
   local values, free = call('HMGET', unique, unpack(fields)), {}
   for i = 1, #fields do
@@ -185,12 +198,14 @@ end
 local function settle(queue)
   local marks, listening, entry = queue.marks, queue.listening, queue.entry
   local verdicts, seen, stopped, settled = {}, {}, {}, 0
-  local plain, marked, new_tries = {}, {}, {} -- completed jobs that are deleted; cancelled ones; (id value ...)
+  -- plain lists the completed jobs that are deleted at once, and marked the jobs that were in cancels. new_tries is
+  -- (id value ...).
+  local plain, marked, new_tries = {}, {}, {}
   local unique_fields, unique_owners = unique and {}, unique and {} -- the keys of ended jobs, and their ids
   local last_act, unique_field, output, hold_ms, announced, may_have_text
   for j = 1, #ids do
     local id, token, act = ids[j], ARGV[RESULT_SIZE * j + RESULT_TOKEN], ARGV[RESULT_SIZE * j + RESULT_ACT]
-    if act ~= last_act then -- most are like the one before
+    if act ~= last_act then -- most results have the same act as the previous one
       last_act = act
       unique_field, output, hold_ms = read_act(act)
       announced = listening or output and match(output, '^%a*e')
@@ -234,9 +249,9 @@ local function settle(queue)
 end
 
 
--- settle_alike is settle for the usual call of a pull worker, and cheaper: all results count, and complete
--- jobs that only reserve their ids. In any other case it returns nothing, and has changed nothing.
--- Calls of a session do not create this function.
+-- settle_alike is a cheaper settle for the usual report of a pull worker: all tokens are valid, all results have
+-- the same act, and they complete jobs of which only the header stays to reserve the id. In any other case it
+-- returns nothing, and has changed nothing. A call with a session does not create this function.
 local settle_alike = session == NO_SESSION and results and function(queue)
   local count, act = #ids, ARGV[RESULT_SIZE + RESULT_ACT]
   if count == 0 or queue.marks > 0 or queue.listening or queue.saves or queue.has_texts then return end

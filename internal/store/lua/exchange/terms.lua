@@ -1,5 +1,10 @@
--- store_terms makes the leases of new claims durable. It writes to progress what report.lua would.
--- Calls without terms do not create this function.
+-- A pull worker gets its jobs through a node, but should keep them if that node dies. So its leases are made
+-- durable: Redis stores their terms, which are the worker's name, the length of the lease and the attempt's
+-- deadline. The sweeper's node can then take the leases over.
+--
+-- store_terms writes these terms to progress for the newly claimed jobs in got, in the format of report.lua. The
+-- variable terms is the last part of the argument mode: see start.lua. A call without terms does not even create
+-- this function.
 local BYTE_BEFORE_A = 64
 local store_terms = terms and function(got)
   -- Define here: timeout_of

@@ -1,17 +1,22 @@
 
--- The check finds what other scripts have changed. Once a second it looks at
--- the next slots, groups and lanes. meta keeps its cursors, and the throttled jobs that it has
--- counted in this pass through the groups and in the last one.
+-- Only the exchange keeps the data of groups up to date, but other scripts also change jobs. For example, when an
+-- operator removes an active job, its group still counts that job against its limit. So once a second, an exchange
+-- also checks the next part of the slots, the groups and the lanes, and corrects what it finds. On the way it
+-- counts the throttled jobs for operators.
+--
+-- The field check of meta keeps the time of the last check, the three cursors, and the throttled jobs that were
+-- counted in this pass through the groups and in the previous pass.
 local check = {}
 check.at, check.slot_cursor, check.group_cursor, check.lane_cursor, check.counting, check.throttled =
   match(stored.check or '0 0 0 0 0 0', '^(%d+) (%d+) (%d+) (%d+) (%d+) (%d+)$')
 check.due = math.abs(ms - check.at) >= 1000
 
--- With so many lanes all scores stay below 2^53. Lane 0 is kept for the jobs without a group.
+-- With this many lanes, all scores stay below 2^53, up to which they are exact. Lane 0 is kept for the jobs without
+-- a group.
 local LANE_COUNT = 196608
 
--- sample_lanes looks at 512 lanes that are spread over all, from an offset on. It returns about how
--- many lanes are in use, and a free one.
+-- sample_lanes looks at 512 lanes that are spread over all lanes, beginning at offset. It returns an estimate of
+-- how many lanes are in use, and a free lane if it has seen one.
 local function sample_lanes(offset)
   local fields, used, free = {}, 0, nil
   for i = 1, math.min(512, LANE_COUNT - 1) do fields[i] = 'lane ' .. int((offset + 383 * i) % (LANE_COUNT - 1) + 1) end
@@ -21,11 +26,11 @@ local function sample_lanes(offset)
   return floor(used * LANE_COUNT / #fields), free
 end
 
--- are_lanes_scarce says whether half of all lanes were in use at the last check.
+-- are_lanes_scarce says whether at least half of all lanes were in use at the last check.
 local function are_lanes_scarce() return (check.lanes or tonumber(match(stored.lanes or '0', '^%d+'))) >= LANE_COUNT / 2 end
 
--- needs_spare_lane says whether the jobs without a group must keep another lane in place of lane 0.
--- In data of release 1.4, any group can have that one.
+-- needs_spare_lane says whether the jobs without a group must keep another lane in place of lane 0. That is needed
+-- if lanes are scarce and a group has lane 0, which is possible in data that release 1.4 has written.
 local function needs_spare_lane() return are_lanes_scarce() and (call('HGET', groups, 'lane 0') or '-') ~= '-' end
 
 -- take_lane gives a group a free lane, and a turn behind all others.
@@ -35,7 +40,8 @@ local function take_lane(g, lane)
   call('HSET', groups, 'lane ' .. g.lane, g.name)
 end
 
--- check_all does what is due. A difference of the sizes shows at once that slots are stale.
+-- check_all runs the check if it is due. If there are more slots than active jobs, some slots must be stale, so it
+-- checks the slots at once.
 local function check_all()
   if not check.due and slot_count <= queue.running then return end
 
@@ -54,7 +60,7 @@ local function check_all()
     if slot_count > queue.running and (check.slot_cursor ~= '0' or #lost > 0) then unfinished = true end
   end
 
-  -- check_groups has about 100 groups judged, and their throttled jobs counted.
+  -- check_groups marks the next 100 or so groups, so that store_groups judges them and counts their throttled jobs.
   local function check_groups()
     local page, names = call('HSCAN', groups, check.group_cursor, 'COUNT', '200'), {}
     for i = 1, #page[2], 2 do
@@ -67,7 +73,8 @@ local function check_all()
     check.group_cursor = page[1]
   end
 
-  -- check_lanes looks at 20 lanes. It returns the jobs of a lane that has no group to the inbox.
+  -- check_lanes looks at the next 20 lanes. If a lane has jobs but belongs to no group, it returns these jobs to
+  -- the inbox, from where they are sorted again.
   local function check_lanes()
     local lane, lost, classes = tonumber(check.lane_cursor), {}, {}
     for _ = 1, 20 do
@@ -100,7 +107,7 @@ local function check_all()
   check_slots()
   if not check.due then return end
   check.at = int(ms)
-  check.lanes = floor(call('HLEN', groups) / 2) -- right, but for settings and groups without a lane
+  check.lanes = floor(call('HLEN', groups) / 2) -- an estimate: each group with a lane has two fields
   local free
   if check.lanes > LANE_COUNT / 16 then check.lanes, free = sample_lanes(0) end
   if free and needs_spare_lane() then

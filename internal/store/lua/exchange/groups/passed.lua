@@ -1,20 +1,26 @@
 
--- Each part of a lane is a range with bookmarks: see exchange/bookmarks.lua. The field
--- 'passed <lane> <part>' of groups is '<generation> <bookmarks>'.
+-- In a queue with groups, the next job of a group may be of a kind that the caller may not take. The claim then
+-- looks further back in that group's lane. As in a queue without groups, it leaves bookmarks, so that later claims
+-- need not read the same jobs again: see exchange/bookmarks.lua. Each part of a lane (one for each priority) is a
+-- range with its own bookmarks. The field 'passed <lane> <part>' of groups stores them as '<generation>
+-- <bookmarks>'.
 --
--- A lane reuses the scores of jobs that have left its ends, so sorting first cuts the bookmarks back.
+-- A lane reuses the scores of jobs that have left its ends. Old bookmarks would be wrong for the new jobs there, so
+-- sorting first cuts the bookmarks back.
 --
--- The field passed of meta begins with the generation. Release 1.7 has stored two more numbers, which mean nothing.
--- A queue that starts to use bookmarks again begins a new generation.
+-- A queue that starts to use bookmarks again begins a new generation, which makes all older bookmarks invalid. The
+-- field passed of meta begins with the present generation. Release 1.7 has stored two more numbers there, which
+-- mean nothing.
 
--- open_lane_marks returns the functions for these bookmarks. Call it before the inbox is sorted, or,
--- if the queue has no bookmarks yet, after that.
+-- open_lane_marks returns the functions that read and write these bookmarks. Call it before the inbox is sorted. If
+-- the queue has no bookmarks yet, call it after that.
 local function open_lane_marks()
   local stored_generation = match(stored.passed or '', '^%d+')
   local generation = stored_generation or int(us)
   local marks = {}
 
-  -- marks.read returns the bookmarks of the part that has a score, or false; and their field.
+  -- marks.read returns the bookmarks of the part that contains a score, or false if there are none. The name of
+  -- their field follows.
   function marks.read(score)
     local field = fmt('passed %d %d', floor((score - lanes_start) / lane_size), floor(score % lane_size / lane_part))
     local its_generation, text = match(call('HGET', groups, field) or '', '^(%d+) (.*)$')
@@ -26,8 +32,9 @@ local function open_lane_marks()
     if new then call('HSET', groups, field, generation .. ' ' .. new) else call('HDEL', groups, field) end
   end
 
-  -- marks.cut_back is called before jobs join the part that begins at start. edge is the even score of its
-  -- first or last job, or false if it is empty.
+  -- marks.cut_back is called before jobs join the part that begins at start, and shrinks the bookmarks to the jobs
+  -- that are still there. edge is the even score of the part's first job if is_front is set, and else of its last
+  -- job. It is false if the part is empty.
   function marks.cut_back(start, edge, is_front)
     local old, field = marks.read(start)
     if not old then return end
@@ -37,7 +44,8 @@ local function open_lane_marks()
     marks.write(field, old, edge and low .. ' ' .. high .. rest)
   end
 
-  -- marks.store ends the call. Once no job waits, the queue stops paying for bookmarks.
+  -- marks.store stores the generation at the end of the call. Once no job waits, it deletes the generation, so that
+  -- the queue stops paying for bookmarks.
   function marks.store()
     if check.due and call('EXISTS', waiting) == 0 then return call('HDEL', meta, 'passed') end
     if not stored_generation then call('HSET', meta, 'passed', generation) end
@@ -46,7 +54,8 @@ local function open_lane_marks()
 end
 local lane_marks = stored.passed and open_lane_marks()
 
--- new_lane_walker is new_walker for the lanes of groups. g.range is the part in which a walk stands.
+-- new_lane_walker is new_walker for the lanes of groups. g.range is the part of the lane that the walk of the group
+-- g has reached.
 local function new_lane_walker(left, passed)
   local walker, walked = new_walker(queue, left, passed), {}
   local in_order -- a group whose order has stopped the claim
@@ -63,8 +72,8 @@ local function new_lane_walker(left, passed)
     g.range = nil
   end
 
-  -- walker.begin starts the walk of a group whose next job the caller may not take. No job overtakes an
-  -- ordered job, and the only job of a lane needs no bookmark.
+  -- walker.begin starts the walk of a group whose next job the caller may not take. There is no walk if that job is
+  -- the only job of its lane, or if it is ordered, because no job may overtake an ordered job.
   function walker.begin(g)
     if g.at + 1 == #g.page and #g.page < 2 * g.asked then return end
     if g.score % 2 == 1 then
@@ -75,8 +84,8 @@ local function new_lane_walker(left, passed)
     open_part(g, g.score)
   end
 
-  -- walker.resume is begin if the bookmarks show that the caller may not take the next job of a group. It
-  -- then returns a label that this job may have, and the claim need not read its body.
+  -- walker.resume starts the walk of a group if the bookmarks already show that the caller may not take its next
+  -- job. It then returns a label that this job may have, and the claim need not read the job's body.
   function walker.resume(g)
     open_part(g, g.score)
     for label, score in pairs(g.range.marks) do
@@ -88,7 +97,8 @@ local function new_lane_walker(left, passed)
     g.range = nil
   end
 
-  -- walker.next_job makes the next job that the caller may take the only one on the page of a group.
+  -- walker.next_job finds the group's next job that the caller may take, and makes it the only job in g.page. If it
+  -- finds none, the page is empty.
   function walker.next_job(g)
     g.page, g.at, g.asked = {}, 1, 2
     while g.range do
@@ -111,8 +121,8 @@ local function new_lane_walker(left, passed)
     end
   end
 
-  -- walker.explain is for a claim that has got too few jobs. It returns why it has not seen all, if that
-  -- is so. has_left_groups says that it has given up before the last group.
+  -- walker.explain is for a claim that has got fewer jobs than it wanted. If the claim has not seen all jobs, it
+  -- returns the reason. has_left_groups says that the claim has given up before the last group.
   function walker.explain(has_left_groups)
     local is_spent = walker.is_spent()
     if is_spent and walker.has_advanced then return MORE_TO_READ end

@@ -1,13 +1,19 @@
 
--- The rest is for grouped queues; lanes.lua describes their data. Only the exchange applies the
--- rules of groups. All other scripts put jobs into the inbox, as they do in a plain queue.
+-- The rest of the exchange, from this file on, runs only for a queue with groups. lanes.lua describes its data.
+-- Only the exchange applies the rules of groups. All other scripts put jobs into the inbox (fifo and waiting), as
+-- they do in a plain queue.
+--
+-- A group can have a limit of active jobs, so the exchange must know how many jobs of each group are active. Here a
+-- slot is the record, in the hash slots, that an active job counts for its group. This file gives slots to claimed
+-- jobs, and frees them when their attempts end. It also declares the state that the other files of this directory
+-- share.
 local stored = {} -- fields of meta
 stored.group_active, stored.group_rate, stored.rate, stored.full, stored.freed, stored.turn, stored.lane, stored.check, stored.alarm,
   stored.lanes, stored.unsorted, stored.passed = unpack(queue.group_fields)
 local last_turn, last_lane = tonumber(stored.turn or 0), tonumber(stored.lane or 0)
 local unfinished = false -- sorting or checking must go on at once
 
--- touch has a group judged and stored at the end of this call.
+-- touch marks a group, so that store_groups judges and stores it at the end of this call.
 local touched = {}
 local function touch(g)
   if g.touched then return end
@@ -21,7 +27,8 @@ local function touch_all(names)
   for i = 1, #names do touch(known_groups[names[i]]) end
 end
 
--- This field of slots counts them. Its name is so long that Redis builds an index for the hash.
+-- This field of the hash slots counts the slots. Its name is padded on purpose: a long name makes Redis build an
+-- index for the hash, which it would otherwise search linearly.
 local slot_counter = 'number of slots                                                  '
 local slot_count = tonumber(call('HGET', slots, slot_counter) or 0)
 stored.slot_count = slot_count
@@ -32,8 +39,9 @@ local function load_score(running, weight)
   return (load < 1023 and load or 1023) * 549755813888
 end
 
--- still_ready counts the ended jobs of groups that are ready. Such a group stays ready, so it only
--- moves up in turns and need not be loaded. It returns the other groups.
+-- still_ready updates the counts of the groups that were ready before their jobs ended. Such a group stays ready,
+-- so it only moves up in turns, and need not be loaded. ended has the number of ended attempts by group.
+-- still_ready returns the names of the other groups.
 local function still_ready(names, ended)
   local fields, others, places, counters, emptied = {}, {}, {}, {}, {}
   for i = 1, #names do fields[i] = 'active ' .. names[i] end
@@ -56,14 +64,17 @@ local function still_ready(names, ended)
   return others
 end
 
--- The token bucket of the queue has the fields of that of a group.
+-- The rate of the whole queue is a token bucket with the same fields as the bucket of a group.
 local queue_bucket = {}
 queue_bucket.every, queue_bucket.span = read_rate(stored.rate)
 queue_bucket.full = math.min(tonumber(stored.full or 0), us + queue_bucket.span)
 
--- return_tokens undoes what the claim with a fence has spent. A fence is a time (µs). A bucket may
--- have been full without that token until the last claim, so that much of the token is lost: else
--- more jobs could start at once than the burst allows. A claim under another rate returns nothing.
+-- return_tokens gives the tokens of the group's and the queue's rate back for a job that was claimed but never
+-- started. fence is the fence of that claim, which is also its time in µs.
+--
+-- Without that claim, a bucket might have been full until the queue's latest claim, and a full bucket gains
+-- nothing. So the time between the two claims is deducted from the token. Otherwise more jobs could start at once
+-- than the burst allows. A claim that was made under another rate gets nothing back.
 local function return_tokens(g, fence)
   stored.rate_fence = stored.rate_fence or tonumber(call('HGET', meta, 'rate_fence') or 0)
   if fence <= stored.rate_fence then return end
@@ -76,8 +87,8 @@ local function return_tokens(g, fence)
   end
 end
 
--- free_slots takes the slots of jobs back, if they have any. holds has the ms for which some of
--- them hold their groups, and the fences of those that have not started.
+-- free_slots frees the slots of the jobs in list, if they have any. holds maps the id of a job to the ms for which
+-- its attempt holds the group, or to its negated fence if the attempt has not started.
 local function free_slots(list, holds)
   if #list == 0 or slot_count == 0 then return end
   local owners, found, names, ended = read_fields(slots, list), {}, {}, {}
@@ -104,7 +115,8 @@ local function free_slots(list, holds)
   many('HDEL', slots, found)
   local share = math.min(wanted / #found, 2)
   for i = 1, #names do expected_jobs[names[i]] = math.ceil(ended[names[i]] * share) end
-  if #found <= 2 * #names then names = still_ready(names, ended) end -- the claim loads a few busy groups anyway
+  -- If many jobs belong to a few groups, the shortcut saves nothing, because the claim loads these groups anyway.
+  if #found <= 2 * #names then names = still_ready(names, ended) end
   touch_all(names)
   for i = 1, #names do
     local g = known_groups[names[i]]
@@ -112,8 +124,8 @@ local function free_slots(list, holds)
   end
 end
 
--- take_slots gives slots to jobs. list is (id group ...). A job that another script has returned
--- to waiting may still have its old slot.
+-- take_slots gives slots to the claimed jobs. list is (id group ...). It first frees their old slots, because a job
+-- that another script has returned to waiting may still have one.
 local function take_slots(claimed_ids, list)
   free_slots(claimed_ids)
   slot_count = slot_count + #claimed_ids
@@ -121,8 +133,8 @@ local function take_slots(claimed_ids, list)
   many('HSET', slots, list)
 end
 
--- adopt_active_jobs gives slots to the jobs that were claimed while the queue was plain, so that
--- a limit of the jobs without a group counts them.
+-- adopt_active_jobs gives slots to the jobs that were claimed before the queue had groups, so that they count
+-- against a limit for the jobs without a group (the group '-').
 local function adopt_active_jobs()
   local running_ids, list = call('HKEYS', active), {}
   for i = 1, #running_ids do append(list, running_ids[i], '-') end

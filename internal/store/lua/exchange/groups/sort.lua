@@ -1,7 +1,13 @@
 
--- inbox returns the first jobs of the inbox in the order in which a plain queue would run them,
--- which part of them stands in fifo, and the ranks of the others. Jobs that go to the front of
--- their lanes come last to first, so that they keep their order there.
+-- Enqueues, promotions and recoveries know nothing of groups. They put jobs into fifo and waiting as in a plain
+-- queue, and in a grouped queue these jobs are called the inbox. But a claim takes jobs from the lane of a group
+-- (see lanes.lua). So before it claims, each exchange moves up to 500 jobs from the inbox to the lanes of their
+-- groups, in their order, and gives a new group a free lane. unsorted.lua handles the jobs for which there is no
+-- room.
+
+-- inbox returns the first jobs of the inbox, in the order in which a plain queue would run them. It also returns
+-- the positions after which the jobs of fifo begin and at which they end, and the scores of the other jobs. Jobs
+-- that go to the front of their lanes are listed last to first, so that they end up in their old order.
 local function inbox(count)
   local ranked = call('ZRANGEBYSCORE', waiting, '-inf', int(lanes_start - 1), 'WITHSCORES', 'LIMIT', '0', int(count))
   local line = call('LRANGE', fifo, '0', int(count - 1))
@@ -22,16 +28,17 @@ local function inbox(count)
   return list, before, before + #line, ranks
 end
 
--- sort_inbox moves up to 500 jobs or 1 MiB from the inbox to their lanes. Released and reclaimed
--- jobs go to the front. It stops at the first job that finds no room, and begins a pass.
--- It says whether the inbox is empty now.
+-- sort_inbox moves up to 500 jobs or 1 MiB from the inbox to their lanes. Released and reclaimed jobs go to the
+-- front of their lanes. It stops at the first job that finds no room, and begins a pass (see unsorted.lua). It says
+-- whether the inbox is empty now.
 local function sort_inbox()
   local pass = stored.unsorted and open_pass()
   local list, before, stop, ranks = (pass and pass.inbox or inbox)(500)
   if #list == 0 and not stored.unsorted then return true end
 
-  -- free_lane returns a lane for a group, or nothing. searching says that the next call will find
-  -- one. Once a job has found none, later groups get none before it.
+  -- free_lane returns a free lane for a group, or nothing. If its 2,000 probes fail but a sample shows a free lane,
+  -- it sets searching, and the next call will find that lane. Once a job has found no lane at all, later groups get
+  -- none, so that they do not overtake it.
   local probes, searching, none_free = 2000, false, pass and pass.cause == CAUSE_LANES
   local function free_lane(name)
     while probes > 0 and not none_free do
@@ -46,14 +53,15 @@ local function sort_inbox()
     if none_free and name == '-' and call('HEXISTS', groups, 'lane 0') == 0 then return 0 end
   end
 
-  -- give_lane says whether it has found a lane for a group.
+  -- give_lane gives a group a free lane, and says whether it has found one.
   local function give_lane(g)
     local lane = free_lane(g.name)
     if lane then take_lane(g, lane) end
     return lane
   end
 
-  -- find_lanes puts the lanes of groups without a head into lows, and loads only the other groups.
+  -- find_lanes looks up the lanes of the named groups. For a group with a lane and without a head, it only puts the
+  -- lane's lowest score into lows, which is cheaper than loading the group. It loads the other groups.
   local lows = {}
   local function find_lanes(names)
     local new, others = {}, {}
@@ -69,8 +77,9 @@ local function sort_inbox()
     load_groups(others, stored.group_active, stored.group_rate)
   end
 
-  -- lane_score returns the score of a job at the front or at the back of the part that begins at
-  -- low, or nothing if there is no room. changed gets the groups whose next job may be another now.
+  -- lane_score returns the score for a new job at the front or at the back of the lane's part that begins at low.
+  -- It returns nothing if there is no room. It adds a group to changed if the new job may become the group's next
+  -- job.
   local fronts, backs, changed = {}, {}, {}
   local function lane_score(name, low, front, is_new)
     local edges = front and fronts or backs
@@ -155,8 +164,9 @@ local function sort_inbox()
   return not (unfinished or pass)
 end
 
--- fetch_heads takes the heads of touched groups out of an inbox that is not sorted yet. Otherwise
--- they would wait until a large inbox is sorted.
+-- fetch_heads moves the heads (the first jobs of ordered groups) of the touched groups to their lanes, although the
+-- inbox is not sorted up to them yet. Otherwise a head that returns for a retry, and so its whole group, would wait
+-- until a large inbox is sorted.
 local function fetch_heads()
   for _, g in ipairs(touched) do
     local place = g.head and g.running == 0 and whereabouts(g.head)

@@ -1,4 +1,11 @@
 
+-- In a queue with groups, the earlier steps of an exchange change the groups mostly in Lua tables: their active
+-- jobs, rates and turns. This last part writes them back to Redis. Each group that was touched goes into turns if
+-- it can start a job, or into timers if it must wait.
+--
+-- No script runs by itself when a rate or a hold allows the next job. So the reply also tells the node when it must
+-- call again. The end of this file calls all steps of a grouped queue.
+
 -- text_of is int for a value that may be text already.
 local function text_of(value)
   if value == 0 then return '0' elseif value == 1 then return '1' end
@@ -7,8 +14,9 @@ end
 
 -- store_groups judges the touched groups once more, and writes what has changed.
 local function store_groups()
-  -- timer_of returns the score in timers of a group that is not ready, or nothing if only a job
-  -- can change its state. An idle group comes back when its record can go.
+  -- timer_of returns the score in timers of a group that is not ready, or nothing if only the arrival or the end of
+  -- a job can change its state. An idle group gets a timer for when its token bucket is full, because its record
+  -- can then be deleted.
   local function timer_of(g, state)
     if state == 'blocked' then return blocked_score end
     if state == 'paused' then return paused_score end
@@ -23,15 +31,17 @@ local function store_groups()
     g.lane = nil
   end
 
-  -- give_up_lane frees the lane of a group that has only a used rate or a hold, if half of all lanes
-  -- are in use. If lanes get scarce, the check goes on at once, and finds more such groups.
+  -- give_up_lane frees the lane of a group that has no jobs, and is only stored for its partly used rate or its
+  -- hold. It does so only if half of all lanes are in use. If three quarters are in use, the check continues at
+  -- once, to find more such groups.
   local function give_up_lane(g)
     if not are_lanes_scarce() then return end
     free_lane(g)
     if g.counted and check.lanes >= LANE_COUNT * 0.75 then check.at, unfinished = '0', true end
   end
 
-  -- record_of returns the record of a group, or nothing if it needs none. waits says whether it has a job that waits.
+  -- record_of returns the record of a group for the hash groups, or nothing if the group needs none. waits says
+  -- whether the group has a waiting job.
   local function record_of(g, state, waits)
     if g.full <= us then g.full = 0 end
     if g.hold <= us then g.hold = 0 end
@@ -48,8 +58,8 @@ local function store_groups()
       .. (g.head and ' ' .. g.order .. ' ' .. g.head or '')
   end
 
-  -- note_oldest keeps the lane with the oldest throttled job in meta. Readers take the age from
-  -- that lane, so it is never older than a job that still waits.
+  -- note_oldest stores in meta which lane has the oldest throttled job. It stores the lane and not the time, so
+  -- that readers take the age from a job that still waits.
   local function note_oldest(lanes)
     if #lanes == 0 then return end
     local oldest, bytes, best = throttled_since(jobs, waiting, meta), 0, nil
@@ -104,11 +114,14 @@ local function store_groups()
   note_oldest(throttled_lanes)
 end
 
--- store_queue writes the fields of meta. It returns whether all jobs are throttled, in how many ms the
--- session must call again, and 'rate' if time alone frees a job. A queue that no longer needs groups becomes a plain one.
+-- store_queue writes the fields of meta. It returns whether all jobs are throttled, in how many ms the session must
+-- call again, and the cause: 'rate' if time alone will free a job, and else 'groups'. A queue that has no jobs,
+-- groups or rate any more becomes a plain queue again.
 local function store_queue()
-  -- keep_alarm returns in how many ms this session must call again. Only the session in the field
-  -- alarm of meta calls for the next timer, at a time (µs), and at least once a second. The others stand by, in case it dies.
+  -- keep_alarm returns in how many ms this session must call again. at is the time (µs) of the next timer. It would
+  -- be a waste if all nodes called at that time. So only one session, which the field alarm of meta names, calls
+  -- for the timer, and at least once a second. The other sessions stand by, and call after a second, in case that
+  -- session dies.
   local function keep_alarm(at, fields)
     local alarm_at, keeper = match(stored.alarm or '0 -', '^(%d+) (%S+)$')
     local mine = keeper == session and session ~= NO_SESSION
@@ -119,16 +132,17 @@ local function store_queue()
       return unfinished and 0 or math.max(math.ceil((at - us) / 1000), 5)
     end
     if mine then append(fields, 'alarm', '0 -') end
-    if needed then ring(false, false, 0) end -- another session takes the alarm
+    if needed then ring(false, false, 0) end -- wake another session, which takes the alarm
     queue.standby = 1
     return 1000
   end
 
-  -- count_throttled adds the figures for operators to fields: throttled jobs, blocked and paused groups.
-  -- The field lanes is '<in use> <all> <jobs that have found no room> <cause>'.
+  -- count_throttled adds the figures for operators to fields: the numbers of throttled jobs, blocked groups and
+  -- paused groups. The field lanes is '<in use> <all> <jobs that have found no room> <cause>'.
   local function count_throttled(fields)
     if check.group_cursor == '0' then check.throttled, check.counting = check.counting, 0 end
-    local rated = tonumber(stored.freed or 0) > ms - 100 -- a token that has just come counts as used
+    -- The queue's rate counts as the cause for 100 ms after it has freed a job.
+    local rated = tonumber(stored.freed or 0) > ms - 100
     local held_back = rated and backlog(waiting, fifo, gaps) or check.throttled
     local blocked_count = call('ZCOUNT', timers, blocked_score, blocked_score)
     local paused_count = call('ZCOUNT', timers, paused_score, paused_score)
@@ -173,7 +187,8 @@ local all_sorted = sort_inbox()
 if queue.timed then touch_all(call('ZRANGEBYSCORE', timers, '-inf', int(us), 'LIMIT', '0', '200')) end
 if not all_sorted then fetch_heads() end
 local picked = pick(wanted)
-if unfinished and #picked.passed > 0 then picked.more = picked.more or MORE_TO_READ end -- the inbox may have a job for the caller
+-- The unsorted rest of the inbox may have a job for the caller.
+if unfinished and #picked.passed > 0 then picked.more = picked.more or MORE_TO_READ end
 store_groups()
 if lane_marks then lane_marks.store() end
 picked.throttled, picked.again, picked.cause = store_queue()

@@ -1,14 +1,17 @@
 
--- A job stays unsorted if no lane is free for its group, or if its lane has no room. A pass then
--- goes once through the inbox, sorts the jobs of the other groups, and follows the new ones. The set
--- unsorted has the groups of the jobs that it has left. It also leaves all their later jobs, so
--- their order holds. When there may be room, sorting begins again at the start of the inbox.
+-- Sorting (sort.lua) can meet a job for which there is no room: all 196,608 lanes are in use, or the lane of its
+-- group is full. That job must stay in the inbox, but it must not block the jobs of other groups behind it.
 --
--- The field unsorted of meta is '<cause> <began ms> <score> ...' during a pass, and then only the
--- cause until the inbox is empty. Each score is the last one that the pass has seen of a range.
+-- So a pass begins. Over many calls, it goes once through the inbox and sorts the jobs that do have room, and then
+-- keeps sorting new jobs as they arrive. The set unsorted lists the groups of which the pass has left a job in the
+-- inbox. The pass also leaves all later jobs of these groups, so that their order holds. When there may be room
+-- again, the pass ends, and sorting begins again at the start of the inbox.
+--
+-- During a pass, the field unsorted of meta is '<cause> <began ms> <score> ...', with the last score that the pass
+-- has seen in each range. After the pass, the field has only the cause, until the inbox is empty.
 local CAUSE_LANES, CAUSE_ROOM = 'lanes', 'room'
 
--- set_unsorted stores or deletes that field.
+-- set_unsorted stores text in the field unsorted of meta, or deletes the field if text is false.
 local function set_unsorted(text)
   if text == stored.unsorted then return end
   stored.unsorted = text
@@ -21,7 +24,8 @@ local function open_pass()
   if not cause or not queue.has_unsorted then return end
   local pass = {cause = cause, groups = {}}
 
-  -- ranges are the parts of the inbox in waiting. Jobs at the front of a class come last to first.
+  -- ranges are the parts of the inbox in the sorted set waiting. The jobs at the front of a class are read last to
+  -- first, as in the function inbox.
   local ranges, next_seen = {}, string.gmatch(seen, '%S+')
   local function add_range(from, to) ranges[#ranges + 1] = {seen = tonumber(next_seen() or from), to = to, front = to < from} end
   for class_ = 0, 9 do
@@ -31,7 +35,7 @@ local function open_pass()
   end
   local before_fifo = ranges[2 * usual + 3]
 
-  -- pass.inbox is inbox for the jobs that the pass has not seen.
+  -- pass.inbox is like the function inbox, but returns only jobs that the pass has not seen yet.
   local list, ranks, range_at, before, stop, first_number = {}, {}, {}, 0, 0, 0
   function pass.inbox(count)
     for _, range in ipairs(ranges) do
@@ -52,7 +56,7 @@ local function open_pass()
     return list, before, stop, ranks
   end
 
-  -- pass.mark sets the field left of the groups of which the pass has left a job.
+  -- pass.mark sets g.left for each of the named groups that is in the set unsorted.
   function pass.mark(names)
     local found = {}
     for i, member in ipairs(#names > 0 and call('SMISMEMBER', unsorted, unpack(names)) or names) do
@@ -62,7 +66,8 @@ local function open_pass()
     for i = 1, #found do known_groups[found[i]].left = true end
   end
 
-  -- pass.leave leaves a job of the list in the inbox. One of fifo moves, so that it hides no other.
+  -- pass.leave leaves the job at a position of the list in the inbox. A job of fifo moves to the sorted set
+  -- waiting, so that it does not hide the jobs behind it.
   function pass.leave(at, name)
     load_groups({name}, stored.group_active, stored.group_rate)
     if not known_groups[name].left then append(pass.groups, name) end
@@ -71,8 +76,9 @@ local function open_pass()
     before_fifo.last_moved = rank_unsorted(list[at], first_number + at - before - 1)
   end
 
-  -- may_have_room says whether it is time to begin again. A pass reads every unsorted job, so the
-  -- next one waits 0.2 ms for each, unless many lanes are free.
+  -- may_have_room says whether it is time to end the pass and sort from the start again. That reads every unsorted
+  -- job, so it waits 0.2 ms for each: 20 s for 100,000 jobs. If lanes were lacking, it also waits for a free lane,
+  -- for up to another minute, but ends the pass early if many lanes are free.
   local function may_have_room()
     local left, waited = backlog(waiting, fifo, gaps) - call('ZCOUNT', waiting, int(lanes_start), '+inf'), math.abs(ms - began)
     if left <= 0 or waited >= left / 5 + 60000 then return true end
@@ -81,7 +87,8 @@ local function open_pass()
     return free and (waited >= left / 5 or (LANE_COUNT - used) * 10 >= left)
   end
 
-  -- pass.close stores that the pass has seen so many jobs of the list.
+  -- pass.close stores that the pass has seen the first count jobs of the list, or ends the pass if there may be
+  -- room.
   function pass.close(count)
     many('SADD', unsorted, pass.groups)
     for at = 1, count do
@@ -100,7 +107,7 @@ local function open_pass()
   return pass
 end
 
--- begin_pass is called for the first job that finds no room.
+-- begin_pass starts a pass when the first job finds no room. name is the group of that job.
 local function begin_pass(name, cause)
   call('UNLINK', unsorted)
   call('SADD', unsorted, name)
