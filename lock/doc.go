@@ -15,26 +15,26 @@
 //
 // # The key
 //
-// The lock is one key, written by bsm/redislock v0.10.0: a random token, new for
-// each term, followed by the session of the holder as metadata. Because the token
-// is random, a restarted process never takes the lock of its former self for its
-// own. (redislock takes over a key if only the token matches, even as a prefix,
-// so the token must not be chosen by the caller.)
+// The lock is one key, written by bsm/redislock v0.10.0. Its value is a random token, which is new for each term,
+// followed by the holder's session as metadata. Because the token is random, a restarted process never mistakes the
+// lock of its previous run for its own. The caller must not choose the token, because redislock takes over any key
+// whose value begins with that token.
 //
 // The lock can also be obtained while Redis is above its maxmemory.
 //
-// With a volatile-* policy, a full Redis evicts each key that has a TTL. A process
-// that has lost the lock in this way pins it for 10 minutes: it writes the key
-// without a TTL, and its deadline to KEY:deadline. Look reports the time until that
-// deadline as the TTL, and candidates remove an overdue lock within two TTLs. On a
-// Redis Cluster this needs a key with a hash tag.
+// With a volatile-* policy, a full Redis evicts keys that have a TTL, including the lock. A process that has lost
+// the lock in this way pins it for the next 10 minutes: it writes the key without a TTL, and writes its deadline to
+// KEY:deadline. Look reports the time until that deadline as the TTL, and candidates remove an overdue lock within
+// two TTLs. On a Redis Cluster this needs a key with a hash tag.
 //
 // # How long a term is valid
 //
-// A term is valid until the start of its last successful refresh plus two thirds
-// of the TTL, by the monotonic clock of this process. Redis counts the TTL from a
-// later moment, so a slow network shortens a term and never extends it beyond the
-// life of the key. Each refresh is one attempt with a short timeout:
+// With the default TTL of 3 s, the leader refreshes the key every second. If the last successful refresh was sent
+// at 12:00:00, the term is valid until 12:00:02, and the key expires at 12:00:03 or a little later.
+//
+// In general, a term is valid until the start of its last successful refresh plus two thirds of the TTL, by the
+// monotonic clock of this process. Redis counts the TTL from a later moment, so a slow network shortens a term, and
+// never extends it beyond the life of the key. Each refresh is one attempt with a short timeout:
 //
 //   - Success extends the term.
 //   - If Redis has another value or none, the term ends at once.
@@ -61,25 +61,25 @@
 //
 // # A clock that is set back
 //
-// Redis stores when a key expires. After a failover to a Redis whose clock is behind, a
-// lock that nobody refreshes would therefore last for the whole difference. Each
-// candidate inspects the key within two TTLs:
+// Redis stores the time at which a key expires. After a failover to a Redis whose clock is an hour behind, a lock
+// that nobody refreshes would therefore last for an hour. To prevent that, each candidate inspects the key within
+// two TTLs:
 //
 //   - It removes the lock of its own last term.
 //   - If the clock was set back since its last inspection, it shortens the lock by that
 //     much, but not below its own TTL. Otherwise a holder with a longer TTL is left alone.
 //   - It shortens a lock to its own TTL if Found.Blocks calls it too long.
 //
-// So a process that starts after such a failover may wait up to that limit of Blocks.
+// A process that starts after such a failover has no earlier inspection to compare with. So it may wait up to the
+// limit that Found.Blocks accepts: ten TTLs, but at least a minute.
 //
 // # Not promised
 //
-// Mutual exclusion. For a moment two processes can both act as the leader: after a
-// pause of the process, a suspended machine (its monotonic clock stands still), a
-// clock step on the Redis host, or a failover. The lock only saves duplicate work.
-// For safety, each term has an epoch that the store checks with every write; the
-// caller creates it and keeps it in Tenure.SetEpoch.
+// The lock does not guarantee mutual exclusion. For a moment two processes can both act as the leader: after a
+// pause of the process, a suspended machine (its monotonic clock stands still), a clock step on the Redis host, or
+// a failover. The lock only saves duplicate work. For safety, each term has an epoch, a rising number that the
+// store checks with every write. The caller creates the epoch, and keeps it with Tenure.SetEpoch.
 //
-// Fairness. Also, if the reply to a successful attempt is lost, nobody can obtain
-// the lock until the key expires.
+// The lock is not fair. Also, if the reply to a successful attempt is lost, nobody can obtain the lock until the
+// key expires.
 package lock

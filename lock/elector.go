@@ -10,6 +10,12 @@ import (
 	"github.com/bsm/redislock"
 )
 
+// A process that runs a Lock is either a candidate or the leader, and this file has the loop of each role. A
+// candidate tries to obtain the lock about once per Options.Retry (acquire). It saves these calls while it knows
+// that another process leads, and waits longer after errors, so that many candidates do not burden Redis. The
+// leader refreshes the key before it expires (renew), but only while its work makes progress, so that a hung leader
+// is replaced.
+
 // elector is the state of Run between two terms. Only the goroutine of Run uses
 // it.
 type elector struct {
@@ -18,9 +24,9 @@ type elector struct {
 	nextInspect time.Time // when to ignore Held, and to inspect the key
 	nudged      bool      // Nudge ended the last pause
 	failures    int       // attempts in a row that failed with an error
-	selfEnded   int       // terms in a row that the duty ended
-	lastValue   string    // of the key in the last term
-	lastSeen    sighting  // at the last inspection of another's lock
+	selfEnded   int       // terms in a row that this process has ended itself
+	lastValue   string    // the value of the key in this process's last term
+	lastSeen    sighting  // the last inspection of another process's lock
 }
 
 // acquire tries until it obtains the lock. It returns nil when ctx ends.
@@ -35,8 +41,8 @@ func (c *elector) acquire(ctx context.Context) *Tenure {
 	return nil
 }
 
-// try makes one attempt, unless Held says that it is useless. If a regular
-// check is due and the attempt fails, it also inspects the key.
+// try makes one attempt to obtain the lock, unless Options.Held says that another process holds it. When the
+// regular inspection is due, it makes the attempt anyway, and inspects the key if the attempt fails.
 func (c *elector) try(ctx context.Context) *Tenure {
 	due := !time.Now().Before(c.nextInspect)
 	if !c.nudged && !due && c.opts.Held() {
@@ -57,8 +63,8 @@ func (c *elector) try(ctx context.Context) *Tenure {
 	return nil
 }
 
-// countFailure counts attempts that failed with an error. It logs the first of
-// a row, and the recovery.
+// countFailure counts the attempts in a row that have failed with an error. It logs the first such failure, and
+// logs when Redis answers again.
 func (c *elector) countFailure(err error) {
 	if err == nil || errors.Is(err, redislock.ErrNotObtained) {
 		if c.failures > 0 {
@@ -72,9 +78,9 @@ func (c *elector) countFailure(err error) {
 	}
 }
 
-// cooldown waits between the end of a term and the next attempt. If the duty
-// itself ended the term, the wait doubles each time, and Nudge does not end it.
-// A term of ten TTLs resets that.
+// cooldown waits between the end of a term and the next attempt. If the duty (the leader's function) has ended the
+// term itself, other processes should get the lock. So the wait then doubles with each such term in a row, up to
+// four times Options.Retry, and Nudge does not end it. A term that has lasted ten TTLs resets the doubling.
 func (c *elector) cooldown(ctx context.Context, t *Tenure) {
 	if time.Since(t.began) >= 10*c.opts.TTL {
 		c.selfEnded = 0
@@ -111,8 +117,8 @@ func pauseAfter(retry time.Duration, failures, maxFactor int) time.Duration {
 // time.
 func jitter(d time.Duration) time.Duration { return d + rand.N(d/4+1) }
 
-// renew refreshes the key until the term ends. It continues after the end of
-// Run's context, while duty finishes: nobody else should begin before that.
+// renew refreshes the key until the term ends. It continues after the end of Run's context, until the duty has
+// returned, because no other leader should begin before that.
 func (l *Lock) renew(ctx context.Context, t *Tenure) {
 	timer := time.NewTimer(time.Until(t.began.Add(l.opts.Refresh)))
 	defer timer.Stop()
@@ -142,11 +148,11 @@ func (l *Lock) renew(ctx context.Context, t *Tenure) {
 
 var errStalled = errors.New("the work of the leader is stalled")
 
-// refresh makes one attempt. After an error the caller should retry; nil means
-// success, or that the term is over.
+// refresh makes one attempt to refresh the key. After an error, the caller should retry. It returns nil after a
+// success, and also if the term is over.
 func (l *Lock) refresh(ctx context.Context, t *Tenure) error {
 	if !t.Valid() {
-		return nil // the timer ends it, if it has not ended yet
+		return nil // the term's timer ends it, if it has not ended yet
 	}
 	if !l.opts.Alive() {
 		t.markStalled()

@@ -10,6 +10,11 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
+// When an attempt to obtain the lock fails, redislock only says that the key is taken. That is normal while a
+// leader lives. But if somebody has written a key of that name by hand, or without an expiry, no leader would ever
+// be elected, and nobody would know why. So candidates regularly inspect the key, and log an error with the remedy.
+// Look and Remove let an operator do the same with "kelpie sweeper unlock".
+
 //go:embed look.lua
 var inspectSource string
 
@@ -44,9 +49,9 @@ func (f Found) Blocks(ttl time.Duration) string {
 
 func longestTTL(ttl time.Duration) time.Duration { return max(10*ttl, time.Minute) }
 
-// inspect ends a leftover lock. It logs an error when the key can never become
-// free by waiting, and logs when that is over. Its own errors are ignored: the
-// attempt before has logged them.
+// inspect reads the key, and removes or shortens a leftover lock. It logs an error if the key can never become free
+// by waiting, and logs again when that is over. It ignores its own errors, because the attempt just before it has
+// already logged that Redis fails.
 func (c *elector) inspect(ctx context.Context) {
 	s, err := c.readKey(ctx)
 	if err != nil {
@@ -83,13 +88,16 @@ func Look(ctx context.Context, rdb redis.Scripter, key string) (Found, error) {
 	return s.Found, err
 }
 
+// sight reads the key of a lock. A string without a TTL may be a pinned lock (see pin.go), so sight then reads it
+// again, together with the key of its deadline.
 func sight(ctx context.Context, rdb redis.Scripter, key string) (sighting, error) {
 	s, err := look(ctx, rdb, []string{key})
 	if err != nil || s.Kind != "string" || s.TTL >= 0 {
 		return s, err
 	}
 	pinned, err := look(ctx, rdb, pinKeys(key))
-	if _, refused := errors.AsType[redis.Error](err); refused { // such as for a key without a hash tag
+	// a Redis Cluster refuses both keys together if they have no hash tag
+	if _, refused := errors.AsType[redis.Error](err); refused {
 		return s, nil
 	}
 	return pinned, err

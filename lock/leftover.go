@@ -8,6 +8,15 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
+// A lock whose holder has died normally expires within its TTL. This file handles the locks that would last longer,
+// during which nobody could become the leader. A candidate removes the lock of its own last term, whose release
+// must have failed, and a pinned lock (see pin.go) whose deadline has passed.
+//
+// It also shortens a lock after Redis's clock was set back. For example, a lock has 2 s left when a failover leads
+// to a Redis whose clock is 30 s behind, so the lock now has 32 s left. The candidate sees the jump by comparing
+// Redis's clock with its own, and shortens the lock to the TTL of 3 s. That does no harm if the holder is alive,
+// because it keeps refreshing the lock.
+
 //go:embed shorten.lua
 var shortenSource string
 

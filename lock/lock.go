@@ -17,6 +17,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
 )
 
+// A caller needs only this file: it creates a Lock with New, and passes the leader's work to Run. Run alternates
+// between competing for the lock and running one term. It makes sure that the key is refreshed while the work runs,
+// and that the key is released only after the work has returned, even after a panic. doc.go explains the rules of
+// the election.
+
 const (
 	minTTL         = 50 * time.Millisecond // with a shorter one, delays of timers would matter
 	releaseTimeout = 2 * time.Second       // for the call that deletes the key
@@ -61,7 +66,7 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// check returns all faults at once, each with field, value and rule.
+// check returns all faults in the options at once, each with its field, value and rule.
 func (o Options) check() error {
 	var faults []error
 	rule := func(holds bool, format string, args ...any) {
@@ -88,8 +93,8 @@ func (o Options) trust() time.Duration { return o.TTL * 2 / 3 }
 // before the term expires.
 func (o Options) refreshRetry() time.Duration { return o.Refresh / 4 }
 
-// inspectEvery is how often a candidate ignores Held, and checks that the key
-// can expire: with jitter, at least every two TTLs.
+// inspectEvery is how often a candidate ignores Held, and checks that the key can expire. Together with the jitter
+// of up to a quarter, that is at least once in two TTLs.
 func (o Options) inspectEvery() time.Duration { return o.TTL * 8 / 5 }
 
 // minTryGap is the shortest time between two attempts, however often Nudge is
@@ -187,8 +192,8 @@ func (l *Lock) runTerm(ctx context.Context, t *Tenure, duty Duty) {
 	}
 }
 
-// release deletes the key, unless Redis has said that it belongs to somebody
-// else. It needs its own context, since that of the term has ended.
+// release deletes the key, unless Redis has said that the key is gone or belongs to another process. In that case
+// it checks whether Redis has evicted the key. It needs its own context, because the term's context has ended.
 func (l *Lock) release(ctx context.Context, t *Tenure) {
 	ctx, cancel := callContext(context.WithoutCancel(ctx), releaseTimeout)
 	defer cancel()
@@ -198,7 +203,8 @@ func (l *Lock) release(ctx context.Context, t *Tenure) {
 		return
 	}
 	err := t.redisLock.Release(ctx)
-	if reason == Resigned && errors.Is(err, redislock.ErrLockNotHeld) { // the duty has noticed it first
+	// the duty has noticed the loss first, and has resigned
+	if reason == Resigned && errors.Is(err, redislock.ErrLockNotHeld) {
 		l.pinIfEvicted(ctx)
 	}
 	if err != nil && !errors.Is(err, redislock.ErrLockNotHeld) {
@@ -219,8 +225,9 @@ func (l *Lock) obtain(ctx context.Context) (*Tenure, error) {
 	return newTenure(held, sent, l.opts.trust()), nil
 }
 
-// callContext is the context of one call. It is too short to wait for replicas, and the lock needs
-// none: it only saves duplicate work.
+// callContext returns the context for one call to Redis. The call does not wait until replicas have confirmed it.
+// Its timeout is too short for that, and the lock need not survive a failover, because it only saves duplicate
+// work.
 func callContext(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(sentinel.Unconfirmed(ctx), timeout)
 }
@@ -268,7 +275,7 @@ func (l *Lock) Stats() Stats {
 	return s
 }
 
-// recordStart also drops an earlier call of Nudge, which this term has
+// recordStart counts and logs the start of a term. It also discards a pending call of Nudge, which this term has
 // answered.
 func (l *Lock) recordStart(t *Tenure) {
 	select {

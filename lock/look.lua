@@ -1,9 +1,12 @@
--- look: describe what the key of the lock holds
+-- look: returns the type, the remaining time and the value of the lock's key
 -- KEYS  1 lock STRING  2 deadline STRING (optional; see pin.lua)
 -- ARGV  none
--- REPLY FREE | HELD type pttl (ms, -1 never, 0 overdue) head (the first 256 bytes of a string) ms (the time now)
--- AGAIN the same; it only reads
--- WHY   redislock reports that a lock is held, but not that it can never expire.
+-- REPLY FREE | HELD type pttl head ms. pttl is the remaining time in ms: -1 if the key never expires, and 0 if a
+--       pinned lock is overdue. head is the first 256 bytes of a string, and ms is Redis's present time.
+-- AGAIN The script only reads, so a repeat is harmless.
+-- WHY   redislock only reports that the key is taken. A candidate must also know whether the key will ever expire,
+--       because otherwise no leader can be elected. A pinned lock has no TTL, so its remaining time is computed from
+--       the key deadline.
 local kind = redis.call('TYPE', KEYS[1])
 kind = type(kind) == 'table' and kind.ok or kind
 if kind == 'none' then return {'FREE'} end

@@ -1,9 +1,11 @@
--- remove: delete the key of the lock, if it has not changed since look
+-- remove: deletes the lock's key, unless it has changed since look.lua read it
 -- KEYS  1 lock STRING
--- ARGV  1 type  2 head (as look gave them)
--- REPLY DONE | CHANGED nothing was deleted
--- AGAIN CHANGED
--- WHY   A node may obtain the lock after the operator has looked at the key.
+-- ARGV  1 type  2 head (both as look.lua has returned them)
+-- REPLY DONE | CHANGED (nothing was deleted)
+-- AGAIN A repeat returns CHANGED.
+-- WHY   An operator or a candidate first looks at the key, and then removes it if it blocks the election. In between, a
+--       node may obtain the lock, and a plain DEL would take it away from that node. So the script compares and deletes
+--       in one step.
 local kind = redis.call('TYPE', KEYS[1])
 kind = type(kind) == 'table' and kind.ok or kind
 local head = kind == 'string' and redis.call('GETRANGE', KEYS[1], 0, 255) or ''

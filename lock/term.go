@@ -12,6 +12,11 @@ import (
 	"github.com/bsm/redislock"
 )
 
+// A leader must stop working before its key expires and another process takes over. It cannot ask Redis for that,
+// because Redis may be unreachable. So a Tenure keeps its own deadline by the local clock: two thirds of the TTL
+// after the last successful refresh was sent. Each refresh moves the deadline. When the deadline passes, a timer
+// ends the term, and cancels the context of the leader's work.
+
 // Causes for the end of a term, for errors.Is with context.Cause. If the context of
 // Run ended the term, its cause is passed on instead.
 var (
@@ -61,8 +66,7 @@ type Tenure struct {
 	ended       time.Time
 }
 
-// newTenure returns a term that is valid from sent on, when the call that
-// obtained the lock was sent.
+// newTenure returns a term that begins at sent, the time at which the successful call for the lock was sent.
 func newTenure(held *redislock.Lock, sent time.Time, trust time.Duration) *Tenure {
 	return &Tenure{redisLock: held, trust: trust, began: sent, lastRefresh: sent, done: make(chan struct{})}
 }

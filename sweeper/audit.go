@@ -12,26 +12,36 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// The audit is the sweeper's housekeeping. Without it, ended jobs would stay in Redis for ever, and a job that a
+// lost write has left in no list would never run. It visits each queue every 10 s, and does three things there:
+//
+//   - It surveys the queue: it looks for jobs whose node no longer exists (deaths.go).
+//   - It compares the number of stored jobs with the sizes of the lists, and repairs the queue if they differ.
+//   - It trims the queue: it deletes the jobs whose retention is over, and the dead jobs above the limit.
+//
+// The audit works on at most 10 queues at a time and 5 queues a second, so that it keeps Redis busy only briefly.
+// With 1,000 queues, each queue is therefore audited every 200 s.
+
 const (
 	auditEvery    = 10 * time.Second // per queue
-	unservedEvery = 30 * time.Second // between two looks for queues that no node serves
-	auditAgain    = time.Second      // after an error
+	unservedEvery = 30 * time.Second // between two searches for queues that no node serves
+	auditAgain    = time.Second      // until a queue is audited again after an error
 	auditTurn     = time.Second      // shortest time between two rounds of audits
 	auditPace     = auditTurn / 5    // time per queue: a larger round is followed by a longer pause
 	auditsAtOnce  = 10               // queues
 	trimsAtOnce   = 5                // queues trimmed in one call; Redis serves nobody else meanwhile
-	keysPerTrim   = 12_000           // an audit trims once for so many unique keys, which checks all of them in 10 minutes
+	keysPerTrim   = 12_000           // an audit makes one trim per so many unique keys, so that all are checked in 10 minutes
 	trimBatch     = 100              // jobs that one Trim can delete from a list
 )
 
-// auditTasks is what audit plans for a queue.
+// auditTasks is the work that the audit has planned for one queue.
 type auditTasks struct {
-	surveyed bool      // its holders of jobs were checked in this term
-	again    time.Time // when to check the holders again; zero: with the next audit
+	surveyed bool      // the sessions that hold its jobs were checked in this term
+	again    time.Time // when to check these sessions again; zero means with the next audit
 	audit    time.Time // when to survey, repair and trim it next
 	trim     bool      // there may be something to trim
-	full     bool      // the last trim could not take everything
-	trims    int       // since the last audit
+	full     bool      // the last trim reached its limit, so more is left
+	trims    int       // how many trims were made since the last audit
 	cursor   sweepstore.TrimCursor
 	output   outputTask
 	moving   atomic.Bool // finishMoves is at work
@@ -42,8 +52,8 @@ type auditor struct {
 	*term
 	queues   []string
 	tasks    map[string]*auditTasks
-	unserved []string             // queues with jobs that no node served at the last check
-	served   time.Time            // when to check that next
+	unserved []string             // when to look for such queues next
+	served   time.Time            // sessions that hold jobs but are not registered, and since when
 	absent   map[string]time.Time // holders of jobs without a session, and since when
 }
 
@@ -100,8 +110,8 @@ func (a *auditor) due(now time.Time) []string {
 	return due
 }
 
-// unsurveyed returns audits and the queues that must be surveyed before their
-// audit.
+// unsurveyed returns the queues to survey now: the queues in audits, and those whose survey cannot wait for their
+// next audit.
 func (a *auditor) unsurveyed(now time.Time, audits []string) []string {
 	queues := slices.Clone(audits)
 	for _, q := range a.queues {
@@ -114,8 +124,8 @@ func (a *auditor) unsurveyed(now time.Time, audits []string) []string {
 	return queues
 }
 
-// checkCounts compares the counts of some queues in one call, and repairs the
-// queues where they do not match.
+// checkCounts compares the number of stored jobs with the sizes of the lists, for several queues in one call. It
+// repairs each queue in which the numbers differ, and finishes interrupted moves of jobs to other queues.
 func (a *auditor) checkCounts(ctx context.Context, queues []string) {
 	if len(queues) == 0 || !a.isCurrent(ctx, auditing) {
 		return
@@ -140,7 +150,8 @@ func (a *auditor) checkCounts(ctx context.Context, queues []string) {
 	}
 }
 
-// repair repairs a queue after an incomplete step or a lost write.
+// repair searches a queue for ids without a job and for jobs in no list, and repairs them. An incomplete script or
+// a lost write can leave both.
 func (a *auditor) repair(ctx context.Context, q string) {
 	if !a.isCurrent(ctx, auditing) {
 		return
@@ -163,9 +174,9 @@ func (a *auditor) repair(ctx context.Context, q string) {
 // scheduleAudit repeats the audit of a queue soon after an error.
 func (a *auditor) scheduleAudit(q string) { a.tasks[q].audit = time.Now().Add(auditAgain) }
 
-// trimAll trims each queue once, by a bounded amount, and reports whether more
-// is left. Queues with little to trim share a call. The others get one each, so
-// that Redis can serve other clients in between.
+// trimAll makes one trim in each queue that needs one, and reports whether more is left. Queues with little to trim
+// share a call. A queue whose last trim reached its limit gets a call of its own, so that Redis can serve other
+// clients in between.
 func (a *auditor) trimAll(ctx context.Context) (more bool) {
 	var few []string
 	for _, q := range a.queues {
@@ -194,7 +205,7 @@ func (a *auditor) trimMany(ctx context.Context, queues []string) {
 	for i, q := range queues {
 		switch _, fenced := errors.AsType[*store.FencedError](errs[i]); {
 		case fenced:
-			a.trimBatch(ctx, q) // makes a higher epoch
+			a.trimBatch(ctx, q) // this call makes a higher epoch first
 		case errs[i] != nil:
 			a.s.recordIn(ctx, "trim", q, errs[i])
 			a.trimFailed(q)
@@ -221,18 +232,18 @@ func (a *auditor) trimBatch(ctx context.Context, q string) {
 	a.trimmed(q, got)
 }
 
-// trimFailed gives up on a queue until its next audit, which is soon.
+// trimFailed stops trimming a queue until its next audit, and schedules that audit in a second.
 func (a *auditor) trimFailed(q string) {
 	a.tasks[q].trim = false
 	a.scheduleAudit(q)
 }
 
-// trimmed counts what a trim has deleted. If it reached its limit, more may be
-// left.
+// trimmed counts and logs what a trim has deleted, and decides whether the queue needs another trim.
 func (a *auditor) trimmed(q string, got sweepstore.Trimmed) {
 	c := a.tasks[q]
 	c.cursor = got.Next
-	c.full = max(got.Forgotten, got.Swept) >= trimBatch || got.Excess > 0 // if jobs are large, a trim drops few
+	// A trim drops only a few dead jobs if they are large, so Excess counts too.
+	c.full = max(got.Forgotten, got.Swept) >= trimBatch || got.Excess > 0
 	c.trims++
 	c.output.noteTrim(got.HasOutput)
 	c.trim = c.full || c.trims*keysPerTrim < got.UniqueKeys

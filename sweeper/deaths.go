@@ -12,16 +12,28 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 )
 
+// When a node crashes, its jobs stay active in Redis until somebody declares its session dead. This file makes that
+// decision. A session is one life of a node, and Watch measures how long its heartbeat has been silent.
+//
+// With the defaults, suppose that a node is killed at 12:00:00. At 12:00:02 the sweeper asks the witness, which
+// connects to the node. If the connection is refused, the session is marked dead at once. If the witness cannot
+// tell, for example because the machine is unreachable, the session is marked dead after the whole lease, at
+// 12:00:15. recover.go then returns its jobs.
+//
+// The survey at the end of the file is the safety net. It starts from the queues, and finds jobs whose session is
+// already dead or has vanished.
+
 const (
-	// witnessPause is the pause between two questions to the witness about a session:
-	// a stopped process can accept only a few connections.
+	// witnessPause is the pause between two questions to the witness about one session. Each question opens a
+	// connection, and a suspended process can queue only a few connections.
 	witnessPause   = 500 * time.Millisecond
 	witnessTimeout = 2 * time.Second
-	// At first the witness is asked after each heartbeat. systemd restarts a node just then, and
-	// the new process accepts connections a moment before its peers know that it is a new one.
+	// For the first eagerWitnessFor, the witness is asked after each heartbeat, without that pause. systemd
+	// restarts a crashed node at about that time. The new process accepts connections a moment before its peers
+	// know that it is a new process, and the witness cannot confirm the death in that moment.
 	eagerWitnessFor = time.Second
 
-	absentFor   = time.Minute // how long a holder without a session is remembered
+	absentFor   = time.Minute // how long the survey remembers a holder of jobs that has no session
 	surveyBatch = 20          // queues read in one round trip
 )
 
@@ -36,7 +48,7 @@ func (s *Sweeper) checkDeaths(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-s.o.Watch.vanished: // another node may have marked it dead, such as its successor
+		case <-s.o.Watch.vanished: // Another node, such as the silent node's successor, may have marked a session dead.
 			if t := s.term.Load(); t != nil {
 				t.dead.askForRegistry()
 			}
@@ -73,7 +85,9 @@ func (s *Sweeper) silent(now time.Time) []string {
 	})
 }
 
-// isSilentInTotal reports that the silences between the stalls of Redis add up to too much. silent is the latest.
+// isSilentInTotal reports whether the silences of a session add up to three leases. Each stall of Redis restarts
+// the measurement, so if Redis stalls often, a dead node would never be silent for a whole lease in one piece.
+// silent is the present silence, which must have lasted a second.
 func (s *Sweeper) isSilentInTotal(session string, beat int64, silent time.Duration) bool {
 	return silent >= watchGap && silent+s.o.Watch.earlierSilence(session, beat) >= sweepstore.SilentLeases*s.o.Lease
 }
@@ -83,9 +97,9 @@ func (s *Sweeper) isSweeper() bool {
 	return t != nil && t.Valid()
 }
 
-// checkSilence marks a session dead if it was silent for a whole lease, or for
-// less if the witness confirms it. The heartbeat is read before the witness is
-// asked: if it changes meanwhile, Redis refuses.
+// checkSilence marks a session dead if it has been silent for a whole lease, or for Options.Silence if the witness
+// confirms its death. The heartbeat is read before the witness is asked. So if the node sends a heartbeat
+// meanwhile, Redis refuses to mark it dead.
 func (s *Sweeper) checkSilence(ctx context.Context, session string, now time.Time) {
 	beat, silent, ok := s.o.Watch.beatAndSilence(session, now)
 	switch {
@@ -104,8 +118,8 @@ func (s *Sweeper) askWitness(ctx context.Context, session string) bool {
 	return s.o.Witness != nil && s.o.Witness.Testify(ctx, session)
 }
 
-// markDead marks a session dead in Redis. If the reply is lost, the result shows
-// up in the registry within a second.
+// markDead marks a session dead in Redis, and hands it to the recovery. If the reply is lost, recover finds the
+// dead session within a second, when it reads the registry.
 func (s *Sweeper) markDead(ctx context.Context, session string, beat int64, silent time.Duration, why string) {
 	result, err := s.store.MarkDead(ctx, session, beat)
 	s.record(ctx, "mark a session dead", err)
@@ -120,7 +134,7 @@ func (s *Sweeper) markDead(ctx context.Context, session string, beat int64, sile
 			t.dead.add(session)
 		}
 	}
-	if s.o.Held() == session { // its lock was deleted too
+	if s.o.Held() == session { // the script has also deleted its lock, so compete for the lock now
 		s.o.Lock.Nudge()
 	}
 	if result == store.Done {
@@ -128,11 +142,11 @@ func (s *Sweeper) markDead(ctx context.Context, session string, beat int64, sile
 	}
 }
 
-// survey looks for jobs that belong to no live session. They remain when a
-// sweeper dies before it has finished, when a node signs off with jobs, or when
-// Redis loses writes. The holders are read before the sessions. A session
-// registers before it claims jobs, so every live holder is found among the
-// sessions.
+// survey looks in some queues for jobs that belong to no live session. Such jobs remain when a sweeper dies in the
+// middle of a recovery, when a node signs off with jobs, or when Redis loses writes.
+//
+// It reads the holders (the sessions that hold jobs) before it reads the list of sessions. A session registers
+// before it claims jobs, so in this order every live holder is in the list.
 func (a *auditor) survey(ctx context.Context, queues []string) {
 	if len(queues) == 0 {
 		return
@@ -181,10 +195,12 @@ func (a *auditor) holders(ctx context.Context, queues []string) map[string][]str
 	return holders
 }
 
-// mustWait decides about one holder, and reports whether it must be checked
-// again. When Redis has lost its latest writes, live nodes are missing until
-// their next heartbeat. So a holder without a session is dead only after it was
-// missing for Options.Silence, both here and in Options.Watch.
+// mustWait decides whether one holder of jobs is dead, and if so hands it to the recovery. It returns true if it
+// cannot decide yet, so that the holder must be checked again.
+//
+// When Redis has lost its latest writes, live nodes are missing until their next heartbeat. So a holder without a
+// session counts as dead only after it has been missing for Options.Silence, both in the surveys and in
+// Options.Watch.
 func (a *auditor) mustWait(name string, lives, condemned bool, now time.Time) bool {
 	switch {
 	case lives || name == a.s.o.Session:

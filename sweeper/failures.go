@@ -12,6 +12,10 @@ import (
 	"github.com/rs/zerolog"
 )
 
+// The sweeper never gives up after an error: it retries each step within a second, in each queue. During an outage
+// of Redis, logging every error would flood the log. So each step, such as "promote" or "trim", reports its result
+// here. This file decides which errors are logged, and remembers which steps are failing now, for Stats.Failing.
+
 // noQueue is the queue of a step that does not work on a single queue.
 const noQueue = ""
 
@@ -47,7 +51,7 @@ type failure struct {
 	logPause           time.Duration // until the next log line
 	notLogged          int           // errors since the last log line
 
-	queues map[string]queueError // where it has not succeeded since
+	queues map[string]queueError // the queues in which the step has failed and not succeeded since
 }
 
 // queueError is the last error of a step in one queue.
@@ -60,10 +64,10 @@ const (
 	firstLogPause = time.Second
 	maxLogPause   = 15 * time.Second
 	quietEnough   = 5 * time.Second  // an error after such a pause is logged at once
-	staleAfter    = 10 * time.Second // a step that has not failed for this time is not retried any more
+	staleAfter    = 10 * time.Second // a step whose last error is this old is taken to be no longer retried
 )
 
-// due reports whether an error should be logged now.
+// due records an error, and reports whether it should be logged now.
 func (f *failure) due(now time.Time) bool {
 	fresh := now.Sub(f.lastError) >= quietEnough && now.Sub(f.lastLog) >= firstLogPause
 	f.lastError = now
@@ -125,8 +129,9 @@ func (t *failureTracker) clearAll() {
 	}
 }
 
-// failing lists the steps that fail now. It leaves out those that are not
-// retried any more, for example since a silent session has returned.
+// failing lists the steps that fail now, each with its last error. It leaves out a step whose last error is over 10
+// s old, because that step is no longer retried. For example, the session that it tried to mark dead may have
+// returned.
 func (t *failureTracker) failing() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()

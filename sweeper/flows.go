@@ -7,12 +7,16 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// lookForFlowsEvery is how often a sweeper without flows checks that there are none. It matters only
-// if a failover has lost the sign of the first flow.
+// A flow is a graph of steps, and the sweeper enqueues each step when the earlier steps have completed. Package
+// flows does that work. Many namespaces never use flows, and should not pay for them. So the sweeper starts that
+// work only once the field "flows" of the shared meta says that a flow was started.
+
+// lookForFlowsEvery is how often a sweeper that knows of no flows checks that there really are none. The check
+// matters only if a failover has lost the field that the first flow has set.
 const lookForFlowsEvery = time.Minute
 
-// runFlows advances the flows until ctx ends. It has goroutines and connections of its own, so a large
-// flow delays no other loop. It begins when the registry says that a flow was started.
+// runFlows waits until a flow was started, and then advances the flows until ctx ends. That work has its own
+// goroutines and connections, so a large flow delays no other loop.
 func (t *term) runFlows(ctx context.Context) {
 	for !t.hasFlows.Load() {
 		if pause(ctx, lookForFlowsEvery, t.flowsFound) && t.flows.Needed(ctx) {
@@ -28,17 +32,19 @@ func (t *term) runFlows(ctx context.Context) {
 	t.flows.Run(ctx)
 }
 
-// noteFlows starts the work on flows.
+// noteFlows records that the namespace has flows, which lets runFlows begin.
 func (t *term) noteFlows() {
 	t.hasFlows.Store(true)
 	notify(t.flowsFound)
 }
 
-// flowPokeGap is the least time between the pokes of flows that start in quick succession.
+// flowPokeGap is the shortest time between two pokes for flows. A poke is a message from Redis that wakes the
+// sweeper.
 const flowPokeGap = 5 * time.Millisecond
 
-// pauseIfFlowsPour is called after a poke for flows, and pauses if the poke before has only just come. Otherwise each of
-// 1,000 starts in a second would cost Redis a poke of its own.
+// pauseIfFlowsPour is called after a poke for flows. It pauses for 5 ms if the previous poke came less than 5 ms
+// ago. The flows that start during the pause share one poke. Otherwise, 1,000 starts in a second would cost Redis
+// 1,000 pokes.
 func (t *term) pauseIfFlowsPour(ctx context.Context) {
 	if time.Since(t.flowPokedAt) < flowPokeGap {
 		pause(ctx, flowPokeGap, nil)

@@ -9,19 +9,23 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 )
 
-// foldAfter is how long after the start of a term and of each minute the sweeper folds.
-// Recoveries and schedules come first.
+// The dashboard shows the history of each queue, and the last deaths of nodes with their recoveries. The sweeper
+// writes that history. Once a minute it folds, which means that it adds the queues' counters for the finished
+// minute to their histories. No job depends on the history, so its errors are only logged.
+
+// foldAfter is how long after the start of a term, and of each minute, the sweeper folds. The delay lets recoveries
+// and schedules go first.
 const foldAfter = 2 * time.Second
 
-// fold adds each finished minute to the histories until ctx ends. Alive does not watch it, and
-// its errors are only logged: no job depends on it, and the next fold makes up for them.
+// fold adds each finished minute to the histories until ctx ends. Alive does not watch this loop, because no job
+// depends on it. After an error, the next fold adds the missing minutes too.
 func (t *term) fold(ctx context.Context) {
 	space := t.s.o.Space.Store()
 	for wait := foldAfter; pause(ctx, wait, nil); {
 		wait = time.Minute
 		now, err := space.Now(ctx)
 		if err != nil {
-			continue // the other loops report that Redis is away
+			continue // the other loops report that Redis is unreachable
 		}
 		next := time.Now().Add(now.Truncate(time.Minute).Add(time.Minute + foldAfter).Sub(now))
 		queues, err := space.QueueNames(ctx)
@@ -33,7 +37,8 @@ func (t *term) fold(ctx context.Context) {
 	}
 }
 
-// noteRecovery stores a recovery for the dashboard. The next recovery does not wait for that.
+// noteRecovery stores the result of a recovery for the dashboard. It does so in the background, so that the next
+// recovery need not wait.
 func (t *term) noteRecovery(ctx context.Context, session string, sum sweepstore.Reclaimed) {
 	t.s.waiters.Go(func() {
 		t.s.logHistoryError(ctx, t.s.store.NoteRecovery(ctx, session, sum, jobdata.NodeName(t.s.o.Session)))

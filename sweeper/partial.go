@@ -6,49 +6,60 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// In a large cluster Redis lists only the late heartbeats and a few others. Its clock selects
-// them, but silence is still measured by the clock of this process.
+// The sweeper learns the heartbeats of all nodes from the replies to its own heartbeats. In a large cluster, a full
+// list in each reply would be expensive. So Redis sends a partial answer, with only the late heartbeats and a few
+// others. This file lets Watch measure silence from such answers.
+//
+// For example, nodes send a heartbeat every 500 ms, and one of them dies. Its last heartbeat is first listed when
+// it is 600 ms old. Watch then backdates it: it counts the silence from the earlier answer that would have listed
+// this heartbeat if all answers were complete. So the death is noticed as early as in a small cluster.
+//
+// Redis's clock only selects which heartbeats are listed. Silence is still measured by the clock of this process,
+// so that a step of Redis's clock marks no node dead.
 
 const (
-	repliesKept = 32
+	repliesKept = 32 // how many earlier answers backdate can go back
 	clockSlack  = 20 // ms that the clock of Redis may lose between two answers
 )
 
 // lateAfter is the age from which Redis lists a heartbeat.
 func lateAfter(heartbeat time.Duration) time.Duration { return heartbeat * 6 / 5 }
 
-// PartialInterval is the interval of the sweeper's own heartbeats while answers are partial. It
-// sees a late heartbeat so soon that recovery is in time even if the heartbeat cannot be backdated.
+// PartialInterval is the interval of the sweeper's own heartbeats while answers are partial. It is shorter than the
+// normal interval, so that the sweeper sees a late heartbeat soon. A recovery is then in time even if the heartbeat
+// cannot be backdated.
 func PartialInterval(heartbeat time.Duration) time.Duration { return heartbeat * 2 / 5 }
 
-// reply is an answered heartbeat of this node.
+// reply describes Redis's answer to one heartbeat of this node. forgot says that Redis had lost the node's previous
+// heartbeat.
 type reply struct {
 	sent, got       time.Time
 	at              int64 // Redis ms
 	partial, forgot bool
 }
 
-// earliest is the least time that Redis can have now, unless its clock was set back.
+// earliest returns the lowest time (ms) that Redis's clock can show at now, unless that clock was set back.
 func (r reply) earliest(now time.Time) int64 {
 	return r.at + now.Sub(r.got).Milliseconds() - clockSlack
 }
 
-// isRecent reports whether a partial reply may leave out a heartbeat.
+// isRecent reports whether a heartbeat was so recent at the time of r that a partial reply may leave it out.
 func (w *Watch) isRecent(beat int64, r reply) bool {
 	return beat > r.at-w.lateAfter.Milliseconds() && beat <= r.at
 }
 
 func (w *Watch) isPartial() bool { return len(w.replies) > 0 && w.replies[len(w.replies)-1].partial }
 
-// askForAll is for callers of Missing, which needs complete answers.
+// askForAll makes the heartbeats ask for complete answers until the given time. A caller of Missing needs that,
+// because a partial answer does not show whether a session exists.
 func (w *Watch) askForAll(until time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.allUntil = until
 }
 
-// Ask returns what a heartbeat that is sent now must ask for. Pass its reply to SeeReply. Both are
-// for nodes only, and may change with any release.
+// Ask returns which sessions a heartbeat that is sent now must ask Redis for. Pass the reply to SeeReply. Both
+// methods are for Kelpie's nodes only, and may change with any release.
 func (w *Watch) Ask(now time.Time) (q store.SilentQuery, all bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -86,7 +97,7 @@ func (w *Watch) SeeReply(sent, got time.Time, answer store.HeartbeatReply) {
 				w.seen[session] = w.backdate(beat)
 			}
 		}
-		if r.forgot { // sessions that were not listed may have disappeared just now
+		if r.forgot { // Redis has lost writes, so the sessions that were not listed may have disappeared just now.
 			w.began = got
 			clear(w.missing)
 		}
@@ -100,9 +111,12 @@ func (w *Watch) SeeReply(sent, got time.Time, answer store.HeartbeatReply) {
 	}
 }
 
-// backdate finds the first answer that would have had a heartbeat if all answers were complete. It
-// goes back until the heartbeat may have been written between two answers, by the clock of either
-// one. So a step of the clock makes no silence longer. It never goes back over lost writes.
+// backdate finds the first answer that would have listed a heartbeat if all answers were complete, so that the
+// silence counts from that answer.
+//
+// It goes back through the kept answers, and stops as soon as the heartbeat may have been written between two of
+// them, by Redis's time in either answer. So a step of Redis's clock never makes a silence longer. It also stops at
+// an answer that has revealed lost writes.
 func (w *Watch) backdate(beat int64) observedBeat {
 	i := len(w.replies) - 1
 	listed := w.replies[i].got

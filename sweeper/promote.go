@@ -11,13 +11,21 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// A retry or a job with a due time stays delayed until the sweeper promotes it to waiting. That should happen on
+// time, but without polling Redis. So each promotion returns when the queue's next job is due, and the sweeper
+// sleeps until then.
+//
+// For example, the next job of a queue is due in 4 s, so the sweeper plans its next call for that time. If a
+// producer meanwhile adds a job that is due in 1 s, Redis sends a poke, a message that wakes the sweeper. The
+// sweeper then checks the queue, which means that it asks for the next due time again. schedule.go keeps these
+// plans and receives the pokes.
+
 const (
-	// checkEvery is how often each queue is checked in any case. It limits the
-	// effect of a lost poke, and of a local clock that differs from that of
-	// Redis.
+	// checkEvery is how often each queue is checked in any case. It limits how late a job can be after a lost poke,
+	// or if the local clock runs at another speed than Redis's clock.
 	checkEvery = 10 * time.Second
-	// checkAhead is how much earlier a queue is checked if another one needs a
-	// check anyway. It saves calls when there are many queues.
+	// checkAhead is how much earlier than planned a queue is checked, if another queue needs a check anyway. That
+	// saves calls when there are many queues.
 	checkAhead = time.Second
 	// handoverTime is how long the previous sweeper can still receive pokes
 	// after the start of a term. Until then each queue is checked every
@@ -34,10 +42,9 @@ const (
 // busy for less than a millisecond.
 const checkBatch = 200
 
-// promote moves due jobs until ctx ends. It handles one bounded batch of each
-// due queue in turn, and sleeps until the next due time when nothing is due.
-// Queues without a known due time (at the start of a term: all) are checked in
-// large batches, since a script for each would keep Redis busy for seconds.
+// promote moves due jobs to waiting until ctx ends. It promotes one bounded batch of each due queue in turn, and
+// sleeps until the next due time when nothing is due. Queues whose next due time is unknown, as all are at the
+// start of a term, are checked 200 at a time. Running the script in each of them would keep Redis busy for seconds.
 func (t *term) promote(ctx context.Context) {
 	for t.isCurrent(ctx, promoting) {
 		due, checks, next := t.schedule.take(time.Now(), maxSleep)
@@ -64,7 +71,7 @@ func (t *term) promoteAll(ctx context.Context, due []string) {
 	}
 }
 
-// findDue returns the queues that have a due job, and plans the others.
+// findDue returns those of the queues that have a due job, and plans the next step for the others.
 func (t *term) findDue(ctx context.Context, queues []string) (due []string) {
 	sent := time.Now()
 	for _, d := range t.s.store.NextDue(ctx, queues) {
@@ -107,18 +114,17 @@ func (t *term) markSwept(err error) {
 	}
 }
 
-// plan plans the next step in a queue. The time counts from when the last call
-// was sent. The next call takes as long to reach Redis, so it arrives when the
-// job is due. If it arrives too early, it moves nothing and returns the
-// remaining time.
+// plan plans the next step in a queue, whose next job is due in next. That time counts from when the last call was
+// sent, and not from its reply. The next call takes as long to reach Redis as the last one did, so it arrives just
+// when the job is due. If it arrives too early, it moves nothing and returns the remaining time.
 func (t *term) plan(q string, next time.Duration, moved int, sent time.Time) {
 	wait, due := nextCheck(next, moved, sent.Sub(t.began))
 	t.schedule.plan(q, sent.Add(wait), due)
 }
 
-// nextCheck returns how long after a call the queue should be handled again,
-// and whether a job is due then. The call moved some jobs and said that the
-// next one is due in next (negative: none). age is the age of the term.
+// nextCheck returns how long after a call the queue should be handled again, and whether a job is due then. The
+// call has promoted moved jobs, and has said that the next job is due in next, which is negative if there is none.
+// age is the age of the term.
 func nextCheck(next time.Duration, moved int, age time.Duration) (wait time.Duration, due bool) {
 	wait = checkEvery
 	if age < handoverTime {

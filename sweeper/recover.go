@@ -13,6 +13,16 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 )
 
+// Once a session (one life of a node) is marked dead, its active jobs must return to their queues, so that other
+// nodes can run them. That is called recovery. The registry, which lists all queues and dead sessions, is read here
+// too.
+//
+// A recovery has two steps. First the session is marked as gone in each queue, so that it cannot claim more jobs
+// even if its node still runs. Then its jobs are listed, and moved in batches.
+//
+// Suppose that a namespace has 1,000 queues, and the dead node has served 3 of them. These 3 are handled at once.
+// The other 997 go into a backlog, which is handled while no other dead session waits.
+
 const (
 	registryEvery = time.Second // how often queues and dead sessions are listed
 	queuesAtOnce  = 4           // queues that are handled at a time
@@ -49,12 +59,11 @@ func (t *term) recover(ctx context.Context) {
 	}
 }
 
-// recoveryBacklog lists queues in which a dead session still has to be handled.
-// Most of them are queues that the session has never used, so they can wait.
-// Others could not be read.
+// recoveryBacklog lists the queues in which a dead session still has to be handled. Most of them are queues that
+// the session has never used, so they can wait. In the others a call has failed, and is retried after a pause.
 type recoveryBacklog struct {
 	items    []backlogItem
-	failed   []backlogItem // retried at next
+	failed   []backlogItem // retried at the time next
 	next     time.Time
 	failures int // in a row
 }
@@ -64,7 +73,7 @@ type backlogItem struct {
 	queues  []string
 }
 
-// add splits the queues into small items.
+// add splits the queues into items of 20, so that the work on the backlog can be interrupted often.
 func (b *recoveryBacklog) add(session string, queues []string) {
 	for some := range slices.Chunk(queues, 5*queuesAtOnce) {
 		b.items = append(b.items, backlogItem{session, some})
@@ -90,8 +99,8 @@ func (b *recoveryBacklog) wait(now time.Time) time.Duration {
 	return registryEvery
 }
 
-// take returns the next item. Failed ones come first when their pause is over,
-// since they are more likely to hold jobs.
+// take returns the next item. Failed items come first once their pause is over, because their queues are more
+// likely to hold jobs.
 func (b *recoveryBacklog) take(now time.Time) (one backlogItem, ok bool) {
 	if len(b.failed) > 0 && !now.Before(b.next) {
 		b.items, b.failed = append(b.failed, b.items...), nil
@@ -106,14 +115,14 @@ func (b *recoveryBacklog) take(now time.Time) (one backlogItem, ok bool) {
 	return backlogItem{}, false
 }
 
-// recoverSession recovers the jobs of a session in the queues that it has used,
-// and adds the other queues to the backlog. So the next dead session does not
-// wait for them.
+// recoverSession recovers the jobs of a session in the queues that it has used. It adds the other queues to the
+// backlog, so that the next dead session need not wait for them.
 func (t *term) recoverSession(ctx context.Context, session string, queues []string, backlog *recoveryBacklog) {
 	known := t.s.store.QueuesJoined(ctx, session, queues)
 	held, untouched, failed := t.markAndList(ctx, session, known)
 	var culprit jobdata.JobRef
-	if untouched { // otherwise some of its jobs may be gone, and the wrong one would be blamed
+	// Only a complete list shows which job has caused the crash. Otherwise the wrong job could be blamed.
+	if untouched {
 		culprit = t.s.store.Culprit(ctx, held)
 		defer t.countCrash(ctx, session, held)()
 	}
@@ -128,8 +137,9 @@ func (t *term) recoverSession(ctx context.Context, session string, queues []stri
 	backlog.add(session, slices.DeleteFunc(slices.Clone(queues), func(q string) bool { return slices.Contains(known, q) }))
 }
 
-// countCrash tells the circuit breakers what a dead node has run. That should come before its jobs
-// move, but may delay them only for a moment. wait returns when it is done.
+// countCrash tells the circuit breakers which jobs a dead node was running. That should happen before these jobs
+// move, but must not delay them for long. So countCrash returns after at most 50 ms, and the function that it
+// returns waits for the end of the call.
 func (t *term) countCrash(ctx context.Context, session string, held map[string][]string) (wait func()) {
 	done := make(chan struct{})
 	go func() {
@@ -140,8 +150,8 @@ func (t *term) countCrash(ctx context.Context, session string, held map[string][
 	return func() { <-done }
 }
 
-// recoverBacklog works on the backlog until another session is dead, or until
-// it is time to read the registry.
+// recoverBacklog works on the backlog until it is empty, until another session is dead, or until it is time to read
+// the registry.
 func (t *term) recoverBacklog(ctx context.Context, backlog *recoveryBacklog, due time.Time) {
 	for t.isCurrent(ctx, recovering) {
 		one, ok := backlog.take(time.Now())
@@ -164,10 +174,11 @@ func (t *term) recoverBacklog(ctx context.Context, backlog *recoveryBacklog, due
 	}
 }
 
-// readRegistry reads the list of queues and the sessions that others have
-// marked dead. The first list of a term has those of a whole day. They are not
-// handled one by one: the first survey of each queue finds the jobs that they
-// still hold.
+// readRegistry reads the list of queues, and the sessions that other nodes have marked dead. taken is the set of
+// dead sessions that were already handled, and the result replaces it.
+//
+// The first list of a term contains the dead sessions of a whole day. They are not recovered one by one, because
+// the first survey of each queue finds the jobs that they still hold.
 func (t *term) readRegistry(ctx context.Context, taken map[string]bool) map[string]bool {
 	queues, condemned, features, err := t.s.store.RegistryAndFeatures(ctx)
 	t.s.record(ctx, "read the registry", err)
@@ -191,9 +202,9 @@ func (t *term) readRegistry(ctx context.Context, taken map[string]bool) map[stri
 	return known
 }
 
-// markAndList marks a dead session as gone in some queues, so that it can claim
-// nothing more, and returns its jobs by queue. untouched: nobody has done so
-// before, and no call has failed.
+// markAndList marks a dead session as gone in some queues, so that it can claim nothing more, and returns its jobs
+// by queue. untouched says that no sweeper has marked the session there before and that no call has failed, so that
+// the list is complete. failed lists the queues in which a call has failed.
 func (t *term) markAndList(ctx context.Context, session string, queues []string) (held map[string][]string, untouched bool, failed []string) {
 	var mu sync.Mutex
 	held, untouched = map[string][]string{}, true
@@ -226,7 +237,8 @@ func (t *term) heldBy(ctx context.Context, q, session string) (ids []string, err
 	return ids, nil
 }
 
-// takeOver returns the jobs that Options.TakeOver leaves to the sweeper.
+// takeOver offers the jobs of a dead session to Options.TakeOver, which keeps the jobs that pull workers still run.
+// It returns the other jobs.
 func (t *term) takeOver(ctx context.Context, q, session string, ids []string) ([]string, error) {
 	rest, err := t.s.o.TakeOver(ctx, q, ids)
 	if t.s.recordIn(ctx, "take over leases", q, err); err != nil {
@@ -281,7 +293,7 @@ func forEachQueue(queues []string, do func(q string) error) (failed []string) {
 	return failed
 }
 
-// reclaim moves one batch of jobs.
+// reclaim moves one batch of a dead session's jobs. Without ids, it only marks the session as gone in the queue.
 func (t *term) reclaim(ctx context.Context, q, session string, ids []string, culprit jobdata.JobRef) (got sweepstore.Reclaimed, err error) {
 	if !t.isCurrent(ctx, recovering) {
 		return got, context.Cause(ctx)
@@ -320,7 +332,7 @@ type deadSessions struct {
 
 	mu        sync.Mutex
 	sessions  []string
-	takenOver map[string]time.Time // sessions that still hold jobs, and when that was last seen
+	takenOver map[string]time.Time // dead sessions whose jobs were taken over, and when that last happened
 	rechecks  []backlogItem
 }
 
@@ -328,7 +340,8 @@ func newDeadSessions() *deadSessions {
 	return &deadSessions{wake: make(chan struct{}, 1), takenOver: map[string]time.Time{}}
 }
 
-// noteTakeover notes that jobs of a session were taken over. Surveys will find it again.
+// noteTakeover records that jobs of a dead session were taken over. These jobs keep their tokens, so later surveys
+// will still find the session among the holders of jobs.
 func (d *deadSessions) noteTakeover(session string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -336,8 +349,8 @@ func (d *deadSessions) noteTakeover(session string) {
 	d.takenOver[session] = time.Now()
 }
 
-// recheck reports whether jobs of a session were taken over. It then plans a look at this one
-// queue. A whole recovery would visit all queues, and note the death again.
+// recheck reports whether jobs of a dead session were taken over. If so, it plans another look at the session's
+// jobs in this one queue. A whole recovery would visit all queues, and would record the death again.
 func (d *deadSessions) recheck(session, q string) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()

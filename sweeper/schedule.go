@@ -11,10 +11,15 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// dueSchedule plans when promote handles each queue: when a job is due there,
-// or when to check whether one is. promote takes a queue, handles it, and plans
-// the next time. Pokes and the registry can make that earlier, also while a
-// queue is being handled.
+// The sweeper promotes delayed jobs in many queues, and must know which queue needs it next. dueSchedule keeps that
+// plan. (It has nothing to do with the schedules that users define.)
+//
+// A plan becomes wrong when a producer adds a job that is due before all others. The enqueue then pushes a poke to
+// a list in Redis. The second half of this file waits for these pokes, and makes promote check the queue at once.
+
+// dueSchedule plans when promote handles each queue: either when a job is due there, or when to check for the next
+// due time. promote takes a queue, handles it, and plans its next time. A poke can make that time earlier, even
+// while the queue is being handled.
 type dueSchedule struct {
 	wake    chan struct{} // for promote: something is due earlier
 	changed chan struct{} // for audit: the list of queues has changed
@@ -79,9 +84,9 @@ func (s *dueSchedule) pokeAll(now time.Time) {
 	notify(s.wake)
 }
 
-// take returns the queues whose time has come, the earliest first: due have a
-// due job, checks need a check. If any needs a check, others that would soon
-// need one are added. next is the time until the next queue is ready, up to limit.
+// take returns the queues whose time has come, the earliest first. The queues in due have a due job, and those in
+// checks need a check. If any queue needs a check, the queues that would need one within a second are added. next
+// is the time until the next planned queue, but at most limit.
 func (s *dueSchedule) take(now time.Time, limit time.Duration) (due, checks []string, next nextWake) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -115,8 +120,8 @@ func (s *dueSchedule) take(now time.Time, limit time.Duration) (due, checks []st
 	return due, checks, next
 }
 
-// plan returns a handled queue to the schedule. at is when a job is due there
-// (due) or when to check it again.
+// plan returns a handled queue to the schedule. If due is true, a job is due there at the time at. Otherwise at is
+// the time of the next check.
 func (s *dueSchedule) plan(queue string, at time.Time, due bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -132,7 +137,8 @@ func (s *dueSchedule) failed(queue string, now time.Time, due bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if p := s.plans[queue]; p != nil {
-		p.at, p.due = now.Add(retryPause(p.failures)), due // even if there was a poke: the pause is short
+		// This overrides a poke, which does no harm because the pause is short.
+		p.at, p.due = now.Add(retryPause(p.failures)), due
 		p.failures++
 	}
 }
@@ -146,8 +152,8 @@ func (p *queuePlan) advance(at time.Time, due bool) {
 
 const (
 	pokeWait     = time.Second           // longest blocking call; Redis takes whole seconds here
-	pokePatience = 2 * time.Second       // for its reply, in addition
-	registryWait = 50 * time.Millisecond // between two looks for the first list of queues
+	pokePatience = 2 * time.Second       // how much longer the reply to that call may take
+	registryWait = 50 * time.Millisecond // between two checks whether the first list of queues has arrived
 )
 
 // awaitPokes waits for pokes: messages that a queue has an earlier due time, or a flow has work.
@@ -165,14 +171,16 @@ func (t *term) awaitPokes(ctx context.Context) {
 			continue
 		}
 		if err := t.awaitPoke(ctx, rotated(queues, turn)); err != nil {
-			if errors.Is(err, queue.ErrWrongType) { // one broken queue blocks the pokes of all others
+			// One queue's key of a wrong type fails the wait for all queues, so check them all.
+			if errors.Is(err, queue.ErrWrongType) {
 				t.schedule.pokeAll(time.Now())
 			}
-			pause(ctx, retryPause(min(failures, 2)), nil) // short: with the wait itself, the others are checked within 2 s
+			// The pause is short, so that the other queues are checked within 2 s, including the wait itself.
+			pause(ctx, retryPause(min(failures, 2)), nil)
 			failures++
 			continue
 		}
-		if failures > 0 { // a poke may have got lost with a reply
+		if failures > 0 { // a failed call may have taken a poke whose reply was lost
 			t.schedule.pokeAll(time.Now())
 		}
 		failures = 0

@@ -18,9 +18,14 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Witness confirms that a silent session is dead. Testify is called from
-// several goroutines, at most twice a second for each session. False means
-// unknown. It must return soon after ctx ends.
+// Every node creates a Sweeper and calls Run, but only the node that wins the election does the work. Run competes
+// for the lock. Each time that it wins, runTerm starts the loops that doc.go lists, and they run until the lock is
+// lost. Meanwhile every node, elected or not, watches for deaths, because somebody must notice when the sweeper
+// itself dies.
+
+// Witness is a second failure detector, which confirms that a silent session is dead. Testify returns false if it
+// does not know. It is called from several goroutines, and must return soon after ctx ends. For one session it is
+// called after each heartbeat during the first second, and then at most twice a second.
 type Witness interface {
 	Testify(ctx context.Context, session string) bool
 }
@@ -59,7 +64,7 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// check returns all faults at once, each with field, value and rule.
+// check returns all faults in the options at once, each with its field, value and rule.
 func (o Options) check() error {
 	var faults []error
 	rule := func(holds bool, format string, args ...any) {
@@ -146,7 +151,7 @@ func (s *Sweeper) runTerm(ctx context.Context, held tenure) {
 	loops.Go(func() { t.fire(ctx) })
 	loops.Go(func() { t.checkSchedules(ctx) })
 	loops.Go(func() { t.fold(ctx) })
-	s.waiters.Go(func() { t.runFlows(ctx) }) // it needs no lock, so the next sweeper need not wait for it
+	s.waiters.Go(func() { t.runFlows(ctx) }) // Flows need no lock, so the end of the term does not wait for them.
 	loops.Wait()
 }
 

@@ -12,6 +12,15 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// A term is the time from a node's election as the sweeper until it loses the lock. Two things can go wrong in a
+// term, and this file guards against both.
+//
+// A suspended sweeper may wake up after another node was elected. So each term has an epoch, a number that rises
+// with each election, and the queues refuse calls with an old epoch: see callWithEpoch.
+//
+// A sweeper may also hang while its lock is still being refreshed. So its main loops record their progress. If one
+// has made none for 8 s, Sweeper.Alive returns false, the lock expires, and another node takes over.
+
 // tenure is the part of lock.Tenure that a term uses.
 type tenure interface {
 	Value() string
@@ -31,11 +40,11 @@ const (
 	loops
 )
 
-// stalledAfter is longer than any call to Redis can take.
+// stalledAfter is how long a loop may make no progress before it counts as stalled. It is longer than any call to
+// Redis can take.
 const stalledAfter = 8 * time.Second
 
-// term is one stretch of time as the sweeper: its epoch and the state that its
-// loops share.
+// term is one stretch of time as the sweeper. It holds the epoch and the state that the loops share.
 type term struct {
 	tenure
 	s            *Sweeper
@@ -82,7 +91,7 @@ func (t *term) begin(ctx context.Context) bool {
 	return false
 }
 
-// newEpoch makes an epoch above seen, unless another loop has already done so.
+// newEpoch gets an epoch above seen from Redis, unless another loop has already done so.
 func (t *term) newEpoch(ctx context.Context, seen int64) error {
 	select {
 	case t.newEpochSlot <- struct{}{}:
@@ -106,9 +115,9 @@ func (t *term) newEpoch(ctx context.Context, seen int64) error {
 	return nil
 }
 
-// callWithEpoch makes a call with the epoch of the term. If the queue has seen
-// a higher one, it makes a new epoch and tries again, or resigns if the lock is
-// lost. Other errors are reported and returned; the caller retries.
+// callWithEpoch makes a call with the epoch of the term. If the queue has seen a higher epoch, it makes a new epoch
+// and repeats the call, or resigns if the lock is lost. It records and returns any other error, and the caller
+// retries.
 func (t *term) callWithEpoch(ctx context.Context, step, q string, call func(epoch int64) error) error {
 	for {
 		err := call(t.epoch.Load())
@@ -129,8 +138,8 @@ func (t *term) callWithEpoch(ctx context.Context, step, q string, call func(epoc
 	}
 }
 
-// isCurrent reports whether a loop may continue, and records its progress. If
-// the term has expired, it waits for the end of ctx, which is about to come.
+// isCurrent reports whether a loop may continue, and records the loop's progress. If the term has expired, it waits
+// until the lock cancels ctx, which is about to happen.
 func (t *term) isCurrent(ctx context.Context, l loop) bool {
 	if ctx.Err() == nil && !t.Valid() {
 		<-ctx.Done()

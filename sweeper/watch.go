@@ -8,6 +8,14 @@ import (
 	"time"
 )
 
+// To find dead nodes, the sweeper must know how long each node has sent no heartbeat. The age of a heartbeat by
+// Redis's clock would not do: after Redis was down for a minute, all heartbeats are a minute old, although all
+// nodes are alive.
+//
+// So a Watch compares the heartbeats that Redis lists in its answers to this node's own heartbeats. A session is
+// silent for as long as its heartbeat stays the same in these answers. If no answer arrives for a second, that is a
+// gap, and all measurements start again.
+
 // watchGap is the longest pause between two answered heartbeats of this node
 // that does not restart all measurements. A heartbeat younger than this is
 // fresh.
@@ -40,18 +48,18 @@ type Watch struct {
 	allUntil  time.Time // until then Ask asks for all sessions
 }
 
-// observedBeat is the heartbeat of a session, and when its first answer
-// arrived. The time up to the sending of the last answered heartbeat counts as
-// silence, so a slow answer never makes the silence longer.
+// observedBeat is the last heartbeat of a session. since is when the first answer with that heartbeat arrived. The
+// silence lasts from then until this node sent its last answered heartbeat, so a slow answer never makes a silence
+// longer.
 type observedBeat struct {
 	beat  int64
 	since time.Time
 	moved bool // it has changed since the last gap, so the session is alive
 
-	earlier time.Duration // its silence before the last gap, in total
+	earlier time.Duration // the sum of its silences before the last gap
 
-	listed  time.Time // later than since if partial answers have left it out
-	suspect bool      // answers must list it until it changes
+	listed  time.Time // when an answer first listed it; later than since if it was backdated
+	suspect bool      // answers must list this session until its heartbeat changes
 }
 
 // NewWatch returns a Watch without observations.
@@ -62,8 +70,8 @@ func NewWatch() *Watch {
 	}
 }
 
-// Every sets the interval between the heartbeats of this node. Above half a
-// second, two intervals without an answer are a gap.
+// Every sets the interval between the heartbeats of this node. If the interval is above half a second, a gap is two
+// intervals without an answer, instead of one second.
 func (w *Watch) Every(heartbeat time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -104,7 +112,9 @@ func (w *Watch) see(sent, got time.Time, beats map[string]int64) {
 		if old, ok := w.seen[session]; !ok || old.beat != beat {
 			w.seen[session] = observedBeat{beat: beat, since: got, listed: got, moved: !anew}
 		} else if anew {
-			if silent := w.last.Sub(old.since); silent >= watchGap { // a live node could miss a shorter chance
+			// A shorter silence does not count, because a live node could have missed so short a chance to send a
+			// heartbeat.
+			if silent := w.last.Sub(old.since); silent >= watchGap {
 				old.earlier += silent
 			}
 			w.seen[session] = observedBeat{beat: beat, since: got, listed: got, earlier: old.earlier}
@@ -141,8 +151,8 @@ func (w *Watch) Silent(session string, now time.Time) time.Duration {
 	return silent
 }
 
-// beatAndSilence returns both for the same moment. To mark a session dead, one
-// must name the heartbeat that was silent, not a later one.
+// beatAndSilence returns the heartbeat of a session and its silence, both for the same moment. To mark a session
+// dead, the caller must name the heartbeat that was silent, and not a later one.
 func (w *Watch) beatAndSilence(session string, now time.Time) (beat int64, silent time.Duration, ok bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -150,13 +160,14 @@ func (w *Watch) beatAndSilence(session string, now time.Time) (beat int64, silen
 	if !ok || w.isStale(now) {
 		return s.beat, 0, ok
 	}
-	if w.last.Sub(s.listed) < w.gap { // a live session gets the time to disprove what backdate has concluded
+	// A backdated silence counts only after a while, so that a live session has time to send its next heartbeat.
+	if w.last.Sub(s.listed) < w.gap {
 		s.since = s.listed
 	}
 	return s.beat, max(0, w.last.Sub(s.since)), true
 }
 
-// earlierSilence returns for how long in total a session had this heartbeat before the last gap.
+// earlierSilence returns for how long in total a session was silent with this heartbeat before the last gap.
 func (w *Watch) earlierSilence(session string, beat int64) time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -166,8 +177,8 @@ func (w *Watch) earlierSilence(session string, beat int64) time.Duration {
 	return 0
 }
 
-// Missing returns how long there has been no session of that name. It returns 0
-// if there is one, after a partial answer, and while Redis does not answer.
+// Missing returns for how long Redis has listed no session of that name. It returns 0 if the session exists, after
+// a partial answer, and while Redis does not answer.
 func (w *Watch) Missing(name string, now time.Time) time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -188,8 +199,8 @@ func (w *Watch) Fresh(session string, now time.Time) bool {
 	return w.isFresh(session, now)
 }
 
-// FreshSessions returns the fresh sessions of the last answer, sorted. Sessions
-// and Fresh cannot replace it: the next partial answer has other sessions.
+// FreshSessions returns the fresh sessions of the last answer, sorted. Calling Sessions and then Fresh is no
+// substitute, because a partial answer that arrives in between lists other sessions.
 func (w *Watch) FreshSessions(now time.Time) []string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
