@@ -13,16 +13,23 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// delegate has the callbacks of memberlist, which calls them from before Create
-// returns until after Shutdown. It holds its locks meanwhile, so a call into
-// memberlist would deadlock. It also reuses the memory that it passes.
+// memberlist tells its user about events through callbacks: a member has joined, changed or died, or a message has
+// arrived. This file receives them, and copies what they say into the table of members or the inbox.
+//
+// It also sends direct messages, which are single datagrams to one member. A node that shuts down uses them to say
+// goodbye. memberlist reports a departure and a death through the same callback, so without the goodbye a clean
+// shutdown would look like a crash.
+
+// delegate implements the callbacks of memberlist. They can be called before Create has returned, and after
+// Shutdown. memberlist holds its locks meanwhile, so a callback that calls into memberlist would deadlock.
+// memberlist also reuses the memory that it passes, so a callback must copy what it keeps.
 type delegate struct{ c *Cluster }
 
 func (d delegate) NotifyJoin(n *memberlist.Node)   { d.record(n, Alive) }
 func (d delegate) NotifyUpdate(n *memberlist.Node) { d.record(n, Alive) }
 
-// NotifyLeave is called for dead members, and for those that have left. The
-// latter have said so before, and memberTable keeps that state.
+// NotifyLeave is called both for dead members and for members that have left. A member that has left has said
+// goodbye before, and memberTable keeps it in the state Left.
 func (d delegate) NotifyLeave(n *memberlist.Node) {
 	d.c.probes.suspected(n.Name)
 	d.record(n, Dead)
@@ -38,7 +45,7 @@ func (d delegate) record(n *memberlist.Node, s State) {
 		m.Node = nodeOf(n.Name)
 	}
 	if m.Self && s == Dead {
-		m.State = Left // a rumour that this node is dead would be refuted
+		m.State = Left // memberlist refutes any rumour of this node's death, so this node is leaving
 	}
 	d.c.members.put(m)
 	if s == Alive && !m.Self && m.Meta.Session != "" {
@@ -68,7 +75,7 @@ func (d delegate) NotifyMsg(b []byte) {
 	default:
 		select {
 		case d.c.inbox <- message{from, msg}:
-		default: // full: messages may get lost anyway
+		default: // the inbox is full; senders must expect lost messages anyway
 		}
 	}
 }

@@ -14,6 +14,15 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
+// memberlist joins only the addresses that it is given, and does not look for a member again once it has given that
+// member up. After a network partition of a few minutes, the two halves of a cluster would therefore stay apart for
+// ever.
+//
+// So every 15 s, a node runs a round of joining. It collects the addresses at which nodes should be (the seeds,
+// Config.Peers, and lost members), and joins those that are not members. One join usually brings all other members
+// along. The rounds also reveal lasting problems, such as a blocked port, which are reported as warnings after
+// three rounds.
+
 const (
 	lookupTimeout    = 2 * time.Second // for Peers and for resolving all names in a round
 	joinWorkers      = 3               // joins at the same time
@@ -21,7 +30,7 @@ const (
 	roundLimit       = 6 * time.Second // a round starts no more connections after this time
 	firstPause       = 250 * time.Millisecond
 	persistentRounds = 3  // a problem must last for so many rounds before it is reported
-	sharedRounds     = 50 // a larger cluster makes only as many rounds as one with so many members
+	sharedRounds     = 50 // a larger cluster makes only as many rounds in total as a cluster of this size
 )
 
 // rejoin runs joinRound again and again until ctx ends.
@@ -72,10 +81,12 @@ func (c *Cluster) reportReach(alone int, unreached map[string]int) {
 	}
 }
 
-// pause is the time until the next round: every, or less in the first rounds of
-// a node that is alone, with a jitter of 15 %. In a large cluster it is longer
-// and more random: one member that joins the other side heals a partition, and
-// each round reads all of Peers.
+// pause returns the time until the next round. That is normally every, with a jitter of 15 %. A node that is alone
+// tries sooner at first: after 250 ms, 500 ms, 1 s and so on.
+//
+// In a cluster of more than 50 members the pause is longer and more random. With 200 members, for example, it is 60
+// s on average. One member that joins the other side is enough to heal a partition, and each round reads all of
+// Config.Peers.
 func pause(every time.Duration, others, alone int, random float64) time.Duration {
 	d := every
 	if alone > 0 && alone < 10 {
@@ -120,9 +131,8 @@ func (c *Cluster) joinRound(ctx context.Context, list *memberlist.Memberlist, s 
 	return s.unreached(targets)
 }
 
-// reachable returns the addresses that accept a connection. It tries all at the
-// same time: if only one of a thousand is good, that takes seconds instead of
-// hours.
+// reachable returns the addresses that accept a connection. It tries them all at the same time, whereas only three
+// joins run at a time. If only one of a thousand addresses is good, finding it then takes seconds instead of hours.
 func (c *Cluster) reachable(ctx context.Context, s *joiner, addrs []string) (good []string) {
 	var mu sync.Mutex
 	each(addrs, connectWorkers, func(addr string) {
@@ -137,9 +147,8 @@ func (c *Cluster) reachable(ctx context.Context, s *joiner, addrs []string) (goo
 	return good
 }
 
-// join exchanges states with addr. After a partition in which both sides
-// declared each other dead, the first exchange only tells them so, and the
-// second one takes effect.
+// join exchanges states with the node at addr, twice if necessary. After a partition in which both sides have
+// declared each other dead, the first exchange only tells each side so, and the second takes effect.
 func (c *Cluster) join(list *memberlist.Memberlist, addr string) error {
 	for range 2 {
 		if _, err := list.Join([]string{addr}); err != nil {
@@ -153,9 +162,9 @@ func (c *Cluster) join(list *memberlist.Memberlist, addr string) error {
 	return nil
 }
 
-// targets returns the addresses that are not members now. The value is true if
-// somebody should be there, according to a seed or Peers, and false for lost
-// members. While Peers fails, it is true for them too.
+// targets returns the addresses to join: those of the seeds, the peers and the lost members that are not members
+// now. The value says whether a node should be there, so that its silence deserves a warning. It is true for seeds
+// and peers. For a lost member it is true only if the peers are unknown.
 func (c *Cluster) targets(ctx context.Context, s *joiner) map[string]bool {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
@@ -212,8 +221,8 @@ func (c *Cluster) resolve(ctx context.Context, place string) []string {
 	return out
 }
 
-// isSelf reports whether a name stands for this machine: Debian's /etc/hosts
-// gives it a loopback address, where other machines cannot connect.
+// isSelf reports whether a host name stands for this machine. Debian's /etc/hosts gives the machine's own name a
+// loopback address, to which other machines cannot connect.
 func (c *Cluster) isSelf(host string, ip netip.Addr) bool {
 	own, err := netip.ParseAddrPort(c.self.Load().addr)
 	return ip.Unmap().IsLoopback() && host != ip.String() && err == nil && !own.Addr().IsLoopback()
@@ -240,7 +249,7 @@ type joiner struct {
 	selfSince time.Time // since when Peers lists this node's address for another node
 }
 
-// joinFailures counts the failures of the same kind for one address.
+// joinFailures counts how often in a row the joins of one address have failed in the same way.
 type joinFailures struct {
 	kind   joinFailure
 	rounds int // in a row
@@ -261,6 +270,8 @@ func (s *joiner) keep(targets map[string]bool) {
 	maps.DeleteFunc(s.failed, func(addr string, _ joinFailures) bool { _, ok := targets[addr]; return !ok })
 }
 
+// updateSelf records whether Config.Peers lists this node's own address, which means that another node advertises
+// it too.
 func (s *joiner) updateSelf(there bool, now time.Time) {
 	if !there {
 		s.selfSince = time.Time{}
@@ -284,8 +295,7 @@ func (s *joiner) result(addr string, err error) {
 	s.failed[addr] = joinFailures{as, old.rounds + 1}
 }
 
-// failureKind reads the text of the error, since memberlist gives no other
-// information.
+// failureKind classifies a failed join by the text of its error, because memberlist gives no other information.
 func failureKind(text string) joinFailure {
 	switch {
 	case strings.Contains(text, "crypt"):
@@ -309,9 +319,9 @@ func (s *joiner) unreached(targets map[string]bool) map[string]int {
 	return out
 }
 
-// reportForeignNodes warns of nodes that answer but do not belong to this
-// cluster. A member that is stopping also refuses, so one failure is not
-// enough.
+// reportForeignNodes warns of nodes that answer but do not belong to this cluster, and of another node at this
+// node's address. A member that is stopping also closes its connections, so a program counts as foreign only after
+// three rounds.
 func (c *Cluster) reportForeignNodes(s *joiner) {
 	if !s.selfSince.IsZero() && time.Since(s.selfSince) >= clashAfter {
 		c.warnings.report(AddressClash, c.self.Load().addr)
@@ -331,8 +341,8 @@ const (
 	probesBeforeWarning = 3                // failed connections to a member
 )
 
-// checkMembers is called in each round. It connects again to members that were
-// not reached, and reports lasting problems.
+// checkMembers is called in each round. It has Meet connect again to the members that were not reached by TCP, and
+// reports lasting problems.
 func (c *Cluster) checkMembers(members []Member, now time.Time) {
 	for _, m := range members {
 		if m.State != Alive || m.Self || m.Meta.Session == "" {
@@ -352,8 +362,7 @@ func (c *Cluster) checkMembers(members []Member, now time.Time) {
 	c.checkScore()
 }
 
-// checkScore reports if memberlist rates the health of this node badly for
-// several rounds.
+// checkScore warns if memberlist rates the health of this node badly for three rounds in a row.
 //
 // The score also rises when the only other member has died, and it falls only while another member
 // answers. So the score of a node that is alone is excused, until it has fallen again.

@@ -15,6 +15,11 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
+// Any process that can reach the gossip port could join the cluster, so gossip is encrypted with a key that all
+// nodes share. This file turns an operator's text into such a key, and changes the keys of a running node. A node
+// encrypts with its first key and accepts all its keys, so that the nodes can switch to a new key one after the
+// other without losing each other.
+
 // NewKey returns a random key of 32 bytes for Config.Keys.
 func NewKey() []byte {
 	key := make([]byte, 32)
@@ -42,7 +47,7 @@ func ParseKey(s string) ([]byte, error) {
 	return pbkdf2.Key(sha256.New, s, []byte("kelpie gossip"), keyRounds, 32)
 }
 
-// CheckKey returns the error of ParseKey without deriving a key.
+// CheckKey returns the error that ParseKey would return, without the slow derivation of a key.
 func CheckKey(s string) error {
 	if rawKey(s) == nil && (len(s) < minPassphrase || len(s) > maxPassphrase || !printable(s)) {
 		return errors.New("must be 32 bytes in base64 (openssl rand -base64 32), or a passphrase of 16 to 1024 printable ASCII characters without space")
@@ -50,7 +55,7 @@ func CheckKey(s string) error {
 	return nil
 }
 
-// rawKey returns the key if s has one in base64.
+// rawKey returns the key if s is 32 bytes in base64, and otherwise nil.
 func rawKey(s string) []byte {
 	if raw, err := base64.StdEncoding.DecodeString(s); err == nil && len(raw) == 32 {
 		return raw
@@ -103,9 +108,8 @@ func (c *Cluster) SetKeys(keys [][]byte) error {
 	return c.ring.set(keys)
 }
 
-// ReplaceKey replaces the key old by key, but continues to accept old. It is
-// for a key that changes for the whole cluster, when members notice it one
-// after the other.
+// ReplaceKey replaces the key old by key, but continues to accept old. That is needed when the key changes for the
+// whole cluster, because the members notice the change one after the other.
 func (c *Cluster) ReplaceKey(old, key []byte) error {
 	if !c.ring.encrypts() {
 		return nil
@@ -121,9 +125,9 @@ func (c *Cluster) ReplaceKey(old, key []byte) error {
 	return c.ring.set(append(keys, old))
 }
 
-// set moves the wanted keys to the front. The others are then at the end, where
-// memberlist removes them without moving keys that somebody reads. The caller
-// holds r.mu.
+// set makes keys the content of the keyring. It first moves the wanted keys to the front. The other keys are then
+// at the end, where memberlist can remove them without shifting keys that a reader may be using. The caller holds
+// r.mu.
 func (r *ring) set(keys [][]byte) error {
 	for _, key := range keys {
 		if err := r.keys.AddKey(key); err != nil {

@@ -12,6 +12,11 @@ import (
 	"github.com/rs/zerolog"
 )
 
+// memberlist writes plain text lines to a log.Logger. That causes two problems, which this file solves. Any host
+// that sends bad packets can make memberlist flood the log, so repeated lines and the total rate are limited. And
+// memberlist reports many problems only in these lines, such as a wrong key or blocked UDP. So the lines are
+// parsed, and replaced by warnings that name the remedy (warnings.go).
+
 const (
 	repeatAfter = 30 * time.Second // an equal line within this time is only counted
 	lineWindow  = 10 * time.Second
@@ -63,8 +68,7 @@ func (l listLog) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// logLine logs a message of our own that other nodes can cause, with the same
-// limits.
+// logLine logs a message of this package with the same limits. It is for messages that other nodes can cause.
 func (b *logBridge) logLine(level, text string) { b.write(parseLine("[" + level + "] " + text)) }
 
 func (b *logBridge) write(level zerolog.Level, text string) {
@@ -157,8 +161,8 @@ var (
 	lineUnasked = regexp.MustCompile(`^(?:Err: Could not set the deadline|Failed fallback TCP ping|Failed to send indirect UDP ping|Push/Pull with \S+ failed|Got ping for unexpected node)`)
 )
 
-// parseLogLine reads a line of memberlist, which may hold its locks. It returns
-// true if the line itself is not needed any more.
+// parseLogLine turns a log line of memberlist into a warning or a count. It returns true if the line itself is then
+// no longer needed. It must not call memberlist, which may hold its locks.
 func (c *Cluster) parseLogLine(text string) bool {
 	if m := lineLabel.FindStringSubmatch(text); m != nil {
 		if m[1] == "" && strings.HasPrefix(text, "discarding stream") {
@@ -211,13 +215,12 @@ func (c *Cluster) missed(name string) {
 	}
 }
 
-// maxMissedProbes is how many UDP probes in a row must fail before UDP counts
-// as blocked, while the member is reached in other ways. With 30 % packet loss,
-// fewer could be chance.
+// maxMissedProbes is how many UDP probes in a row must fail before UDP counts as blocked, while the member can be
+// reached in other ways. With 30 % packet loss, fewer failures could be chance.
 const maxMissedProbes = 8
 
-// udpProbes counts unanswered UDP probes. A probe that led to a suspicion is
-// not counted: the member did not answer in other ways either.
+// udpProbes counts unanswered UDP probes, to detect a firewall that blocks only UDP. A probe that has led to a
+// suspicion is not counted, because the member has then not answered in other ways either.
 type udpProbes struct {
 	mu      sync.Mutex
 	misses  map[string]int // missed probes in a row, without the last one, which may still lead to a suspicion
@@ -226,7 +229,7 @@ type udpProbes struct {
 
 func newUDPProbes() *udpProbes { return &udpProbes{misses: map[string]int{}} }
 
-// missed reports whether UDP to that member, or to all members, seems blocked.
+// missed counts an unanswered probe, and reports whether UDP to that member, or to all members, seems blocked.
 func (p *udpProbes) missed(name string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

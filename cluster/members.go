@@ -11,24 +11,31 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
+// memberlist lists only live members, but operators also want to see which nodes have died or left, and a node must
+// know where to look for lost members. So this package keeps its own table of members, which memberlist's callbacks
+// fill.
+//
+// The second half of the file defines the metadata that each member publishes, such as its session, and encodes it
+// into the 512 bytes that memberlist allows.
+
 const (
 	keepLeft = 10 * time.Minute
 	keepDead = 6 * time.Hour // lost members are looked for during this time
 	maxGone  = 1000          // dead and left members that are remembered
 )
 
-// memberTable is the snapshot of all members. The callbacks write it, everybody
-// else reads it. memberlist is never called while its lock is held. Frequent
-// lookups cost the same in a cluster of any size.
+// memberTable is this node's view of all members. The callbacks of memberlist write it, and all other code reads
+// it. No code calls memberlist while it holds the table's lock. The indexes make frequent lookups cost the same in
+// a cluster of any size.
 type memberTable struct {
 	mu        sync.Mutex
 	byName    map[string]*Member
 	bySession map[string][]*Member // without members that have no session
 	byAddr    map[string][]*Member // only live members and this one
 	ordered   []*Member            // by name; a Member is replaced, never changed, so it can be copied without the lock
-	others    int                  // live members without this one
+	others    int                  // the number of live members other than this node
 	ours      int                  // 1 while this member is alive
-	lost      int                  // dead
+	lost      int                  // the number of dead members
 	closed    atomic.Bool          // Run has ended; later callbacks are ignored
 	changed   chan struct{}        // one slot
 	alone     chan struct{}        // one slot: the last other member has died
@@ -165,7 +172,7 @@ func (r *memberTable) get(name string) (Member, bool) {
 	return Member{}, false
 }
 
-// dead reports whether all members with the session are dead, and there is one.
+// dead reports whether at least one member has this session, and all such members are dead.
 func (r *memberTable) dead(session string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -226,10 +233,9 @@ type Member struct {
 	Self  bool
 }
 
-// duplicates returns values of key that several members have had for the given
-// time. A member counts only while its session sends heartbeats: gossip may
-// take long to notice that a killed node is gone, and its successor has the
-// same name and address.
+// duplicates returns the values of key, such as a name or an address, that several live members have shared for at
+// least the time together. A member counts only while its session sends heartbeats. Gossip may take long to notice
+// that a killed node is gone, and the restarted node has the same name and address.
 func duplicates(members []Member, now time.Time, together time.Duration, beats func(session string) bool, key func(Member) string) []string {
 	seen, found := map[string]bool{}, []string{}
 	for _, m := range members {
@@ -300,8 +306,8 @@ func encodeMeta(node string, m Meta, limit int) []byte {
 	return b
 }
 
-// decodeMeta skips unknown tags, since later versions may add some. Any other
-// surprise is an error: the bytes come from the network.
+// decodeMeta parses the result of encodeMeta. It skips unknown tags, because later versions may add some. Anything
+// else that is unexpected is an error, because the bytes come from the network.
 func decodeMeta(b []byte) (node string, m Meta, err error) {
 	if len(b) < 2 || b[0] != metaVersion {
 		return "", Meta{}, errMeta

@@ -12,6 +12,11 @@ import (
 	"github.com/rs/zerolog"
 )
 
+// When gossip is broken, for example by a firewall, jobs keep running, so nobody would notice until a crash takes
+// longer to recover from. So each such problem is logged as a warning that names the remedy, and is counted for the
+// metrics. A problem usually lasts, and is seen again every few seconds. To keep the log readable, its warning is
+// repeated only after 1, 2, 4 ... 60 minutes.
+
 // Trouble is the kind of a warning. No job is lost in any of these states,
 // since gossip decides nothing, but the jobs of a dead node may return only
 // after the whole lease.
@@ -33,8 +38,8 @@ const (
 	addressLost Trouble = "lost" // the machine no longer has the address of this node, and the node cannot move
 )
 
-// advice has the text of each warning. %[1]s is the address of this node, %[2]s
-// are the other nodes that it is about.
+// advice contains the text of each warning. %[1]s is the address of this node, and %[2]s lists the other nodes that
+// the warning is about.
 var advice = map[Trouble]string{
 	Isolated: "isolated: none of the known members answers (%[2]s); this node, at %[1]s, continues without gossip. " +
 		"Check its network, that TCP and UDP are open for the gossip port, and the address that it advertises (--gossip, --gossip-advertise)",
@@ -59,18 +64,19 @@ func Troubles() []Trouble { return slices.Sorted(maps.Keys(advice)) }
 const (
 	firstGap  = time.Minute // between the first two warnings of one kind
 	lastGap   = time.Hour
-	forgetGap = 10 * time.Minute // without the problem, before it counts as new
+	forgetGap = 10 * time.Minute // a problem that was not seen for this long counts as new
 	maxWho    = 10               // other nodes named in a warning
 )
 
-// warnings counts problems and logs them: each kind at once, then after 1, 2, 4
-// ... 60 minutes, with all nodes that it was about since the last line.
+// warnings counts problems and logs them. Each kind is logged at once, and then after 1, 2, 4 ... 60 minutes. A
+// line names the nodes that the problem has concerned since the previous line.
 type warnings struct {
 	log zerolog.Logger
 
-	reword     func(advice string) string // replaces flags for an application; set before the first report
-	silent     atomic.Bool                // shutting down
-	suspicions atomic.Int64               // of this node about others
+	// reword replaces the flags in an advice, for a node in an application. It is set before the first report.
+	reword     func(advice string) string
+	silent     atomic.Bool  // the node is shutting down
+	suspicions atomic.Int64 // how often this node has suspected others
 
 	// hasNoAddress is true while the machine lacks the address of this node. That explains all other troubles,
 	// so their advice would mislead.
@@ -81,6 +87,7 @@ type warnings struct {
 	causes map[Trouble]*cause
 }
 
+// cause is the state of one kind of warning.
 type cause struct {
 	seen    int64
 	last    time.Time
@@ -145,8 +152,8 @@ const (
 	refutedWithin = time.Minute
 )
 
-// refuted is called when another node thought that this one is dead. Once may
-// be chance.
+// refuted is called when this node has refuted another node's claim that it is dead. That can happen once by
+// chance, so it warns only at the third time within a minute.
 func (t *warnings) refuted(from string) {
 	t.mu.Lock()
 	c, now := t.causes[Suspected], time.Now()

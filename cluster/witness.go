@@ -18,6 +18,16 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/netio"
 )
 
+// When a node's heartbeats stop, its jobs must wait for a whole lease (15 s by default), because the node may only
+// be slow. The witness shortens that wait. It opens a TCP connection to the node's gossip port. If the connection
+// is refused, nothing listens there, so the process has ended.
+//
+// A firewall or a wrong address can refuse connections too. So a node connects to each new member once in advance
+// (Meet), and a later failure counts as evidence only if that first connection has succeeded.
+//
+// PingTCP and PingUDP, at the end of the file, let a program that is not a member check whether a gossip port is
+// reachable.
+
 // Evidence is the result of a TCP connection attempt to a member's gossip
 // address.
 type Evidence string
@@ -30,9 +40,9 @@ const (
 	Unfit    Evidence = "unfit"     // no evidence: never reached before, or a failure on this side
 )
 
-// Enough reports whether the evidence shows that a session is gone. dead is the
-// result of Dead for it. If other sessions are alive, first check with Reaches
-// that this node still reaches one of them.
+// Enough reports whether the evidence shows that a session is gone. A refusal is enough. No answer is enough only
+// if gossip has also given the member up: dead is the result of Cluster.Dead for the session. If other sessions are
+// alive, first check with Reaches that this node still reaches one of them.
 func (e Evidence) Enough(dead bool) bool {
 	return e == Refused || e == NoAnswer && dead
 }
@@ -162,8 +172,8 @@ func (c *Cluster) Witness(ctx context.Context, session, addr string) Evidence {
 	return classify(err)
 }
 
-// Reaches reports whether addr accepts a connection now. It is the control
-// experiment for Witness, for a session that is known to be alive.
+// Reaches reports whether addr accepts a connection now. Call it for a session that is known to be alive, to make
+// sure that a failure of Witness is not caused by this node's own network.
 func (c *Cluster) Reaches(ctx context.Context, addr string) bool {
 	return c.connect(ctx, addr) == nil
 }
@@ -243,9 +253,8 @@ func PingUDP(ctx context.Context, addr, label string, keys [][]byte) error {
 	return fmt.Errorf("no answer: %w", ctx.Err())
 }
 
-// ping is memberlist's ping message (v0.7.0 exports no way to send one without
-// being a member): its type, then {SeqNo: 1, Node: ""} in MessagePack. Any
-// member answers an empty name.
+// ping is memberlist's ping message: its type, and then {SeqNo: 1, Node: ""} in MessagePack. Any member answers a
+// ping with an empty name. It is spelled out because v0.7.0 exports no way to send a ping without being a member.
 var ping = []byte("\x00\x82\xa5SeqNo\x01\xa4Node\xa0")
 
 // encryptionVersion is the first byte of encrypted messages: AES-GCM without

@@ -11,6 +11,15 @@ import (
 	"github.com/dustin/go-humanize"
 )
 
+// One fault of a machine usually shows up in several ways. For example, a full disk makes the keeper's test write
+// fail, and Redis then stops and refuses connections. An operator needs to read "its disk is full", with a command
+// that helps, and not "its Redis does not run".
+//
+// So this file turns what is known about one machine into a list of troubles, with the cause first. Each small
+// method checks one thing, and returns a Trouble or the zero value. troubles combines them, and drops the symptoms
+// that a cause explains. It also looks at the two other machines, because a replica that waits for a broken master
+// is not at fault.
+
 const (
 	script = "/usr/share/kelpie/kelpie-redis"
 
@@ -31,7 +40,8 @@ const (
 	makeRoom     = "delete other files, enlarge the disk, purge jobs, or move the backups in " + DataDir + "/backups elsewhere"
 	manual       = "docs/troubleshoot/sick-machines.md"
 
-	oldBackup    = 30 // hours; a day, the spread of the timer, and a change to winter time
+	// hours after which a daily backup is overdue: a day, the timer's random delay, and a change to winter time
+	oldBackup    = 30
 	maxClockSkew = 5 * time.Second
 )
 
@@ -41,7 +51,8 @@ type diagnosis struct {
 	others []Seen
 }
 
-// troubles lists causes before symptoms. A cause replaces a symptom that would only say less.
+// troubles returns the troubles of the machine, with causes before symptoms. A vague symptom, such as "does not
+// answer", is dropped if a cause explains it, and that cause then gets the level Blocks.
 func (d diagnosis) troubles() []Trouble {
 	all := present(d.disk(), d.badCertificate(), d.boot(), d.unit(), d.crashes(), d.pace())
 	isExplained := len(all) > 0
@@ -49,7 +60,8 @@ func (d diagnosis) troubles() []Trouble {
 	if d.Redis.Cause == Silent && d.Sentinel.Cause == Silent && !isExplained {
 		redis, sentinel = d.silent(), Trouble{}
 	}
-	if sentinel.Cause == BadCertificate && redis.Cause == BadCertificate { // they share it
+	// Redis and Sentinel use the same certificate
+	if sentinel.Cause == BadCertificate && redis.Cause == BadCertificate {
 		sentinel = Trouble{}
 	}
 	if isExplained && isVague(redis.Cause) {
@@ -77,7 +89,7 @@ func (d diagnosis) troubles() []Trouble {
 	return all
 }
 
-// waitsForMaster reports a replica that cannot catch up because the master is down or slow.
+// waitsForMaster reports whether this is a replica that cannot catch up because the master is down or slow.
 func (d diagnosis) waitsForMaster() bool {
 	i := slices.IndexFunc(d.others, func(m Seen) bool { return m.IsMaster })
 	if i < 0 || d.Redis.Cause != Starting && d.Redis.Cause != Behind {
@@ -103,6 +115,7 @@ func (d diagnosis) silent() Trouble {
 	return trouble(Silent, Blocks, "it does not answer", "start it or mend its network, or replace it as docs/operate/machines.md says", "")
 }
 
+// symptom turns what a client sees of the machine's Redis or Sentinel into a trouble with advice.
 func (d diagnosis) symptom(process, unit string, s Symptom) Trouble {
 	t := trouble(s.Cause, Blocks, "its "+process+" "+s.Text, "its log says why", "journalctl -u "+unit+" -u kelpie-keeper -n 30")
 	switch {
@@ -122,7 +135,8 @@ func (d diagnosis) symptom(process, unit string, s Symptom) Trouble {
 	return t
 }
 
-// noSentinelConf ends by itself, unless a second Sentinel is missing too.
+// noSentinelConf returns the trouble of a Sentinel that has lost its settings. That ends by itself, unless a second
+// Sentinel is down too.
 func (d diagnosis) noSentinelConf() Trouble {
 	const text = "its Sentinel has no settings, and waits until its Redis has the data"
 	if !slices.ContainsFunc(d.others, func(m Seen) bool { return m.Sentinel.IsDown() }) {
@@ -182,7 +196,8 @@ func (d diagnosis) backup() Trouble {
 	return trouble(NoBackup, Problem, fmt.Sprintf("its newest daily backup is %d hours old", d.Backup.Hours), advice, command)
 }
 
-// boot explains why Redis waits. The facts may be some seconds older than a Redis that answers.
+// boot explains why the machine's Redis does not start yet. It says nothing if Redis answers, because the keeper's
+// facts may be some seconds old.
 func (d diagnosis) boot() Trouble {
 	if !d.Redis.IsDown() {
 		return Trouble{}
@@ -249,13 +264,15 @@ func (d diagnosis) node() Trouble {
 	return Trouble{}
 }
 
-// slowness has the trouble of each cause that makes a machine slow.
+// slowness maps each cause that makes a machine slow to its trouble.
 var slowness = map[Cause]Trouble{
 	SlowDisk:    trouble(SlowDisk, Problem, "its disk is slow: writes take 100 ms or more", "find what else uses the disk, or give it a faster one", kernelLog),
 	Starved:     trouble(Starved, Problem, "its Redis answers slowly, although it uses little CPU", "find what takes its CPU or makes it swap", "top -b -n 1 | head -n 15"),
 	SlowNetwork: trouble(SlowNetwork, Problem, "its Redis answers the other machines slowly: its network may lose packets", "look at its network", "ip -s link"),
 }
 
+// pace returns the trouble of a slow machine. If its Redis is quick when measured locally, but both other machines
+// often get late answers from it, the network is to blame.
 func (d diagnosis) pace() Trouble {
 	cause := d.Pace.Sickness()
 	seenLate := !slices.ContainsFunc(d.others, func(m Seen) bool { return m.Late[d.Address] < Often })
@@ -270,14 +287,16 @@ func (d diagnosis) pace() Trouble {
 	return t
 }
 
-// isSlowReplica reports a replica whose disk is far slower than both others, but no problem yet.
+// isSlowReplica reports whether this is a replica whose disk is not yet a problem, but takes at least 20 ms for a
+// sync, and at least three times as long as the disks of both other machines.
 func (d diagnosis) isSlowReplica() bool {
 	const leastMS, factor = 20, 3
 	isAlike := func(m Seen) bool { return m.Gone || m.Redis.IsDown() || factor*m.Pace.SyncMS > d.Pace.SyncMS }
 	return !d.IsMaster && !d.Pace.Excused && d.Pace.SyncMS >= leastMS && d.pace().Cause == "" && !slices.ContainsFunc(d.others, isAlike)
 }
 
-// adviseSwitch advises a restart of a slow master if both replicas would do better.
+// adviseSwitch replaces the given advice for a slow master by the advice to restart it, if both replicas are
+// healthy and quick. The restart makes one of them the master.
 func (d diagnosis) adviseSwitch(advice, command string) (string, string) {
 	for _, m := range d.others {
 		if m.Redis.Cause != "" && m.Redis.Cause != Behind || m.Sentinel.IsDown() || !m.Pace.IsQuick() {
@@ -287,7 +306,8 @@ func (d diagnosis) adviseSwitch(advice, command string) (string, string) {
 	return "restart its Redis, so that another machine becomes the master", restartRedis
 }
 
-// clockError compares with the median of the clocks. With only two, the observer's is the third.
+// clockError returns how far this machine's clock is ahead of the median of the three clocks. If only two are
+// known, the clock of the observing program counts as the third.
 func (d diagnosis) clockError() time.Duration {
 	all := []time.Duration{*d.Ahead}
 	for _, m := range d.others {
@@ -328,7 +348,7 @@ func (d diagnosis) persistence() Trouble {
 	return Trouble{}
 }
 
-// SetCommand returns the command that changes a setting of Redis for good.
+// SetCommand returns the shell command that changes a setting of Redis, and saves it so that it survives a restart.
 func SetCommand(setting string) string {
 	return CLI + " config set " + setting + " && " + CLI + " config rewrite"
 }
@@ -344,7 +364,8 @@ func (d diagnosis) rights() Trouble {
 	return Trouble{}
 }
 
-// adviseSuccessor names the replica that an operator should make the master, if all wait for this one.
+// adviseSuccessor is for a master that is down, while the replicas wait for it and no failover happens by itself.
+// It replaces the advice of t by naming the replica that an operator should make the master.
 func (d diagnosis) adviseSuccessor(t *Trouble) {
 	if !d.IsMaster || !d.Redis.IsDown() || len(d.others) == 0 {
 		return

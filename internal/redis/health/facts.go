@@ -1,5 +1,9 @@
-// Package health describes the state of the three machines: what their keepers have found, and what
-// that means for an operator. Its functions do no I/O, apart from ReadFile.
+// Package health tells an operator what is wrong with the three machines that run a highly available Redis, and
+// what to do about it. On each machine, a program called the keeper measures the disk, Redis and the systemd units.
+// The keepers publish these Facts as JSON, in Redis and in a local file. Diagnose combines them with what a client
+// sees from outside, and returns the rows of "kelpie machines".
+//
+// The functions of this package do no I/O, apart from ReadFile.
 package health
 
 import (
@@ -13,27 +17,29 @@ import (
 type Facts struct {
 	Address string `json:"address"`
 	Name    string `json:"name,omitempty"`
-	Gone    bool   `json:"gone,omitempty"` // the keeper is not heard, so only address and name are known
+	Gone    bool   `json:"gone,omitempty"` // the keeper does not report, so only the address and name are known
 
-	Disk    Disk     `json:"disk,omitzero"`
-	Braking bool     `json:"braking,omitempty"` // this master refuses new jobs, since the disks are nearly full
-	Stale   bool     `json:"stale,omitempty"`   // Redis has copied the data, but has no file of them yet
-	Fsync   string   `json:"fsync,omitempty"`   // the setting appendfsync
-	Copies  int      `json:"copies,omitempty"`  // whole copies that the master has begun since this replica lost its link
-	Kept    []string `json:"kept,omitempty"`    // names of the folders with copies that were set aside
+	Disk    Disk `json:"disk,omitzero"`
+	Braking bool `json:"braking,omitempty"` // this master refuses new jobs, since the disks are nearly full
+	// Redis has copied the master's data, but has not written them to a file yet
+	Stale  bool     `json:"stale,omitempty"`
+	Fsync  string   `json:"fsync,omitempty"`  // the setting appendfsync
+	Copies int      `json:"copies,omitempty"` // full copies that the master has begun since this replica lost its link
+	Kept   []string `json:"kept,omitempty"`   // names of the folders with copies that were set aside
 
 	Backup      Backup      `json:"backup,omitzero"`
 	Certificate Certificate `json:"certificate,omitzero"`
 
-	CatchUps int `json:"catch_ups,omitempty"` // how often the keeper has closed this replica's link within the window
+	CatchUps int `json:"catch_ups,omitempty"` // how often the keeper has closed this replica's link within Window
 
 	Pace    Pace           `json:"pace,omitzero"`
 	GaveWay Cause          `json:"gave_way,omitempty"` // why the keeper has stopped this master within the last hour
 	Late    map[string]int `json:"late,omitempty"`     // by address: in how many seconds of the window another Redis answered late
 
-	Waits     Wait   `json:"waits,omitempty"`     // why Redis does not start
-	Damage    string `json:"damage,omitempty"`    // with WaitsDamaged
-	Successor Rank   `json:"successor,omitempty"` // of a replica, while no master serves
+	Waits  Wait   `json:"waits,omitempty"`  // why Redis does not start
+	Damage string `json:"damage,omitempty"` // what is damaged, with WaitsDamaged
+	// how well this replica suits as the next master, while no master serves
+	Successor Rank `json:"successor,omitempty"`
 
 	Crashes      int    `json:"crashes,omitempty"`       // ends of Redis within CrashWindow that nobody asked for
 	LastCrash    string `json:"last_crash,omitempty"`    // such as "signal KILL"
@@ -46,7 +52,7 @@ type Facts struct {
 	NoSentinelConf bool `json:"no_sentinel_conf,omitempty"` // the Sentinel does not run, and its settings are missing or damaged
 
 	Lacks        []string `json:"lacks,omitempty"` // commands that the user of the nodes may not run
-	Users        []string `json:"users,omitempty"` // that can log in at the master, but not here
+	Users        []string `json:"users,omitempty"` // users that can log in at the master, but not here
 	OldProgram   bool     `json:"old_program,omitempty"`
 	NoOvercommit bool     `json:"no_overcommit,omitempty"`
 }
@@ -54,8 +60,8 @@ type Facts struct {
 // Disk is the file system of Redis's data, in bytes.
 type Disk struct {
 	Size   int64  `json:"size"`
-	Free   int64  `json:"free"`            // with the temporary files of Redis
-	Needed int64  `json:"needed"`          // free, for a rewrite and a whole copy
+	Free   int64  `json:"free"`            // including the space of Redis's temporary files
+	Needed int64  `json:"needed"`          // how much must be free for a rewrite and a full copy
 	Error  string `json:"error,omitempty"` // of a test write
 
 	NoInodes bool `json:"no_inodes,omitempty"`
@@ -68,16 +74,16 @@ type NodeUnit struct {
 	HasFailed bool `json:"failed,omitempty"`   // the node has ended with an error, and systemd does not start it again
 }
 
-// Certificate describes the one that Kelpie has made for a machine's Redis. It is zero if all is well.
+// Certificate describes the TLS certificate that Kelpie has made for a machine's Redis. It is zero if all is well.
 type Certificate struct {
 	Error string `json:"error,omitempty"` // why the other machines would refuse it
-	Ends  string `json:"ends,omitempty"`  // the date, if that is within a year
+	Ends  string `json:"ends,omitempty"`  // the date of its expiry, if that is within a year
 }
 
 // Backup describes the daily backups of a machine.
 type Backup struct {
 	Count int    `json:"count,omitempty"`
-	Hours int    `json:"hours,omitempty"` // the age of the newest; without one, how long there has been none
+	Hours int    `json:"hours,omitempty"` // the age of the newest backup; without any, how long there has been none
 	Error string `json:"error,omitempty"` // of the last attempt
 
 	Deleted string `json:"deleted,omitempty"` // why some were deleted early
@@ -86,25 +92,25 @@ type Backup struct {
 // DiskHangs is the error of a test write that does not end.
 const DiskHangs = "a write hangs"
 
-// IsShort reports that too little is free.
+// IsShort reports whether less space is free than Redis needs.
 func (d Disk) IsShort() bool { return d.Free < d.Needed }
 
-// Pace says how the machine's own Redis has worked within the window.
+// Pace says how fast the machine's own Redis has worked in the last Window seconds.
 type Pace struct {
 	SlowSyncs    int  `json:"slow_syncs,omitempty"`    // seconds with a write or sync of 100 ms or more
 	SlowishSyncs int  `json:"slowish_syncs,omitempty"` // the same for 50 ms
-	SyncMS       int  `json:"sync_ms,omitempty"`       // that a sync has taken in most seconds; 0 below 10 ms
+	SyncMS       int  `json:"sync_ms,omitempty"`       // how long a sync has taken in most seconds; 0 below 10 ms
 	SlowAnswers  int  `json:"slow_answers,omitempty"`  // seconds with an answer that took 100 ms or more
 	CPU          int  `json:"cpu,omitempty"`           // percent of the window that it ran
 	CPUWait      int  `json:"cpu_wait,omitempty"`      // percent that it waited for a CPU
-	Excused      bool `json:"excused,omitempty"`       // it loads, copies or rewrites, or just has
+	Excused      bool `json:"excused,omitempty"`       // it loads, copies or rewrites its data, or has just done so
 	Unmeasured   int  `json:"unmeasured,omitempty"`    // seconds of which nothing is known, as before its start
 }
 
 const (
 	// Window is the number of seconds that Pace and Facts.Late look back.
 	Window = 20
-	// Slow, Often and Rarely are numbers of seconds in the window.
+	// Slow, Often and Rarely are thresholds for the number of bad seconds within Window.
 	Slow, Often, Rarely = 15, 8, 5
 
 	// ManyCopies is the number of Facts.Copies that shows a copy which keeps failing.
@@ -116,12 +122,15 @@ const (
 	// CrashWindow is how long a crash counts.
 	CrashWindow = 5 * time.Minute
 
-	// Brake is the maxmemory with which the keeper refuses new jobs. No operator chooses this value.
+	// Brake is the maxmemory that the keeper sets to make Redis refuse new jobs. No operator would choose this
+	// value, so it shows that the keeper has set it.
 	Brake = 1000001
 )
 
-// Sickness returns SlowDisk, Starved or "". Long scripts also delay answers, but they use the CPU.
-// A Redis that mostly waits for a CPU also measures long syncs.
+// Sickness returns why the machine is slow: SlowDisk, Starved (of CPU), or "" if it is not slow. It needs slow
+// syncs or answers in 15 of the last 20 seconds. Long scripts also delay answers, but they use the CPU, so a busy
+// Redis does not count as starved. A Redis that mostly waits for a CPU also measures long syncs, so its disk is not
+// blamed.
 func (p Pace) Sickness() Cause {
 	const littleCPU, muchWait = 25, 50 // percent
 	switch {
@@ -144,17 +153,17 @@ type Wait string
 // The reasons.
 const (
 	WaitsEmpty     Wait = "empty"     // it has no data, and no other master serves
-	WaitsDamaged   Wait = "damaged"   // its files are, and no other master serves
-	WaitsRole      Wait = "role"      // redis.conf is, and fewer than two Sentinels answer
+	WaitsDamaged   Wait = "damaged"   // its files are damaged, and no other master serves
+	WaitsRole      Wait = "role"      // redis.conf is damaged, and fewer than two Sentinels answer
 	WaitsDisk      Wait = "disk"      // it cannot write
-	WaitsRoom      Wait = "room"      // a replica rests before it copies the data
+	WaitsRoom      Wait = "room"      // a replica pauses before it copies the data again
 	WaitsSentinels Wait = "sentinels" // a former master asks whether it was replaced
-	WaitsCopies    Wait = "copies"    // a former master compares its copy
+	WaitsCopies    Wait = "copies"    // a former master compares its copy with the replicas' copies
 	WaitsBehind    Wait = "behind"    // its copy has lost writes
 	WaitsDoubt     Wait = "doubt"     // its copy cannot be compared, so the operator decides
 )
 
-// StandsBack reports that a former master lets a replica take its place.
+// StandsBack reports whether a former master that waits for this reason lets a replica take its place.
 func (w Wait) StandsBack() bool {
 	return w == WaitsEmpty || w == WaitsDamaged || w == WaitsDisk || w == WaitsBehind
 }
@@ -162,10 +171,10 @@ func (w Wait) StandsBack() bool {
 // Rank says how well a replica's copy suits a new master.
 type Rank int
 
-// The ranks. A copy that is damaged, empty or not read has none.
+// The ranks. A copy that is damaged, empty or not yet read has the rank 0.
 const (
 	Outdated Rank = iota + 1 // the other replica has more
-	Readable                 // it cannot be compared with that of the other replica
+	Readable                 // it cannot be compared with the other replica's copy
 	Newest                   // it has all that the other replica has
 )
 
@@ -181,7 +190,7 @@ func Root() string { return os.Getenv("MACHINE_ROOT") }
 // File returns the path where a keeper writes the facts of all machines.
 func File() string { return filepath.Join(Root(), "/run/kelpie-redis/machines.json") }
 
-// Parse returns nil for text that has no facts.
+// Parse decodes the facts of all machines from JSON. It returns nil if the text is not valid.
 func Parse(text []byte) (all []Facts) {
 	if json.Unmarshal(text, &all) != nil {
 		return nil
@@ -189,12 +198,12 @@ func Parse(text []byte) (all []Facts) {
 	return all
 }
 
-// ReadFile returns the facts that this machine's keeper has just written, or nil.
+// ReadFile returns the facts that this machine's keeper has written within the last 10 s, or nil.
 func ReadFile() []Facts {
 	const fresh = 10 * time.Second
 	if info, err := os.Stat(File()); err != nil || time.Since(info.ModTime()).Abs() > fresh {
 		return nil
 	}
-	text, _ := os.ReadFile(File()) // Parse refuses a part
+	text, _ := os.ReadFile(File()) // after an error, Parse refuses the incomplete text
 	return Parse(text)
 }

@@ -10,9 +10,14 @@ import (
 	"github.com/dustin/go-humanize"
 )
 
+// "kelpie machines" shows an operator one row for each of the three machines, with its troubles and their remedies.
+// This file defines these rows, and Diagnose, which builds them. Its input is a Seen for each machine: the facts
+// from the machine's keeper, together with the symptoms that a client sees when it connects to the machine's Redis
+// and Sentinel. The rules that find the troubles are in diagnose.go and warnings.go.
+
 // Machine is one row of "kelpie machines".
 type Machine struct {
-	Name     string    `json:"name"` // its address if that is unknown
+	Name     string    `json:"name"` // its address, if the name is unknown
 	Address  string    `json:"address"`
 	Redis    string    `json:"redis"`    // master, replica or down
 	Sentinel string    `json:"sentinel"` // ready, not ready or down
@@ -27,10 +32,10 @@ type Machine struct {
 type Trouble struct {
 	Cause   Cause  `json:"cause"`
 	Level   Level  `json:"level"`
-	Text    string `json:"text"`    // follows the name of the machine and a colon
-	Advice  string `json:"advice"`  // leads to the command
-	Command string `json:"command"` // for root, or ""
-	On      string `json:"on"`      // the machine for the command
+	Text    string `json:"text"`    // what is wrong; it is shown after the machine's name and a colon
+	Advice  string `json:"advice"`  // what to do; it is shown before the command
+	Command string `json:"command"` // a shell command for root, or ""
+	On      string `json:"on"`      // the machine on which to run the command
 }
 
 // Level says how grave a trouble is.
@@ -38,8 +43,8 @@ type Level string
 
 // The levels.
 const (
-	Blocks  Level = "blocks"  // the reserve is not whole
-	Problem Level = "problem" // it needs an operator, but a machine may still fail
+	Blocks  Level = "blocks"  // the replicas and Sentinels that a failover needs (the reserve) are not all ready
+	Problem Level = "problem" // it needs an operator, but the cluster still survives the loss of a machine
 	Warning Level = "warning"
 )
 
@@ -95,7 +100,7 @@ type Symptom struct {
 	Cause Cause
 	Text  string // follows "its Redis" or "its Sentinel"
 
-	Advice, Command string // if they differ from those of the cause
+	Advice, Command string // set only if they differ from the usual remedy of the cause
 }
 
 // IsDown reports that the process gave no answer.
@@ -104,14 +109,14 @@ func (s Symptom) IsDown() bool { return s.Cause == Silent || s.Cause == Stopped 
 // Seen is all that is known about a machine.
 type Seen struct {
 	Facts
-	IsMaster        bool // the Sentinels name it
+	IsMaster        bool // the Sentinels name it as the master
 	Redis, Sentinel Symptom
-	Ahead           *time.Duration // its Redis's clock, against that of the observer
+	Ahead           *time.Duration // how far its Redis's clock is ahead of the observer's clock
 }
 
 func (m Seen) name() string { return cmp.Or(m.Name, m.Address) }
 
-// Diagnose returns the rows of the machines, by name.
+// Diagnose returns one row for each machine, sorted by name.
 func Diagnose(all []Seen) (rows []Machine) {
 	for i, m := range all {
 		d := diagnosis{Seen: m, others: slices.Delete(slices.Clone(all), i, i+1)}
@@ -179,7 +184,7 @@ func (m Machine) ClockText() string {
 
 func clockText(ahead time.Duration) string {
 	switch {
-	case ahead >= 2*time.Second: // less may be the time of an answer
+	case ahead >= 2*time.Second: // a smaller difference may only be the delay of the answer
 		return ahead.Round(time.Second).String() + " ahead"
 	case ahead <= -2*time.Second:
 		return (-ahead).Round(time.Second).String() + " behind"

@@ -6,16 +6,27 @@ import (
 	"slices"
 )
 
-// lacksKeeper is false for a machine that is off, and while no keeper can store facts in Redis.
+// Some findings about a machine do not endanger a failover today, but an operator should know of them: a keeper
+// that does not run, a slow replica, or old copies that take up the disk. They are listed after the machine's other
+// troubles (diagnose.go), with the level Warning.
+//
+// A warning can include a command that the operator will run as root. The facts come from Redis, where others can
+// write too, so each name is checked before it becomes part of a command.
+
+// lacksKeeper reports whether the machine's keeper should be reporting, but is not. It is false if the silence has
+// another explanation: the whole machine is off, no keeper can store facts in Redis, or the reporting keeper cannot
+// hear the others because its certificate is invalid.
 func (d diagnosis) lacksKeeper() bool {
 	isHeard := slices.ContainsFunc(d.others, func(m Seen) bool { return !m.Gone })
 	allRun := !d.Redis.IsDown() && !slices.ContainsFunc(d.others, func(m Seen) bool { return m.Redis.IsDown() })
 	isOff := d.Redis.Cause == Silent && d.Sentinel.Cause == Silent
-	cannotHear := slices.ContainsFunc(d.others, func(m Seen) bool { return m.Certificate.Error != "" }) // the keeper that reports
+	// that machine's keeper is the one that reports
+	cannotHear := slices.ContainsFunc(d.others, func(m Seen) bool { return m.Certificate.Error != "" })
 	return d.Gone && !isOff && !cannotHear && (isHeard || allRun)
 }
 
-// keptName guards a command for root. The user of the nodes could write other facts into Redis.
+// keptName matches the name of a folder with files that were set aside. The name goes into an "rm -r" for root, and
+// the Redis user of the nodes could write any name into the facts.
 var keptName = regexp.MustCompile(`^kept-[0-9a-f-]+$`)
 
 func (d diagnosis) warnings() (all []Trouble) {
@@ -52,11 +63,11 @@ func (d diagnosis) warnings() (all []Trouble) {
 	return all
 }
 
-// nodeName guards a command for root, as keptName does.
+// nodeName matches the names of nodes that are safe in a command for root: see keptName.
 var nodeName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*$`)
 
-// WithNodeTrouble adds a warning if the machine's node, which has this name, takes no jobs. It never
-// blocks, since the commands that repair nodes need a whole reserve.
+// WithNodeTrouble adds a warning if the machine's node, which has the given name, takes no jobs. The level is never
+// Blocks, because the commands that repair nodes refuse to run while any trouble has that level.
 func (m Machine) WithNodeTrouble(name string) Machine {
 	t := trouble(NoNode, Warning, "its node does not run", `start it; if that fails, "journalctl -u kelpie" says why`, "systemctl start kelpie")
 	switch {

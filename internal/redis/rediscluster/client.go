@@ -3,13 +3,13 @@
 //
 // It differs from the ClusterClient of go-redis in four ways that Kelpie depends on:
 //
-//   - It repeats a command only if Redis has certainly not executed it. So an error still tells
-//     whether the outcome is known.
-//   - In a pipeline, a command without a key goes over the connection of its neighbour. So WAIT
-//     counts the right writes, and TIME reads the right clock.
-//   - Calls to a master that does not answer fail at once, so they do not hold up the others.
-//   - It uses a server only if that knows a node of this cluster. So it does not move to another
-//     cluster whose server has got an old address.
+//   - It repeats a command only if Redis has certainly not executed it. So the caller can still tell from an error
+//     whether the command may have been applied.
+//   - In a pipeline, a command without a key uses the connection of its neighbour. So WAIT counts the right writes,
+//     and TIME reads the right clock.
+//   - Calls to a master that does not answer fail at once, so they do not hold up the calls to other masters.
+//   - It uses a server only if that server knows a node of this cluster. So it does not switch to another cluster,
+//     one of whose servers has taken over an old address.
 package rediscluster
 
 import (
@@ -25,7 +25,8 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// A command that Redis refuses for the moment is repeated so often, with this pause.
+// A command that the cluster refuses for the moment is tried up to maxTries times, with retryPause before each try
+// after the second.
 const (
 	maxTries   = 10
 	retryPause = 10 * time.Millisecond
@@ -34,7 +35,7 @@ const (
 // Options configures a Client.
 type Options struct {
 	Seeds []string // servers to ask for the masters
-	Home  string   // a key; its master gets the other commands without one
+	Home  string   // a key; its master gets the commands that have no key and no neighbour with one
 	// Connect makes the client of one server. Each new connection must pass check, unless it is nil.
 	Connect func(addr string, check func(context.Context, *redis.Conn) error) *redis.Client
 }
@@ -46,7 +47,7 @@ type Client struct {
 	*topology
 }
 
-// New does no I/O.
+// New returns a Client. It does no I/O.
 func New(o Options) *Client {
 	c := &Client{Client: o.Connect(o.Seeds[0], nil)}
 	c.topology = newTopology(o, c.Options())
@@ -78,10 +79,10 @@ func (e *AgainError) Error() string {
 	return "TRYAGAIN the cluster moves this slot or has no master for it (" + e.Reply + ")"
 }
 
-// RedisError marks it as an answer of Redis.
+// RedisError marks the error as an answer of Redis, as opposed to a failed connection.
 func (*AgainError) RedisError() {}
 
-// router is the hook that takes all commands of a Client.
+// router is the hook that intercepts all commands of a Client, and sends each to its master.
 type router struct {
 	*topology
 	isPipeline bool
@@ -97,7 +98,8 @@ func (r router) ProcessPipelineHook(redis.ProcessPipelineHook) redis.ProcessPipe
 	return router{r.topology, true}.run
 }
 
-// unit is a command with a key and its neighbours without one, or a transaction.
+// unit is a part of a pipeline that must go to one master: a command with a key together with its neighbours
+// without a key, or a whole transaction.
 type unit struct {
 	slot  int
 	keyed redis.Cmder
@@ -108,6 +110,8 @@ func isTransaction(cmds []redis.Cmder) bool {
 	return len(cmds) > 2 && cmds[0].Name() == "multi" && cmds[len(cmds)-1].Name() == "exec"
 }
 
+// split divides commands into units. A command without a key joins the previous command with a key, or the first
+// such command if there is no previous one.
 func (r router) split(cmds []redis.Cmder) []unit {
 	units, from, found := []unit{{slot: r.home, keyed: cmds[0]}}, 0, false
 	for i, cmd := range cmds {
@@ -136,11 +140,12 @@ func (r router) run(ctx context.Context, cmds []redis.Cmder) error {
 	return nil
 }
 
-// sendAll calls all masters side by side, and returns the units to repeat.
+// sendAll sends the units to their masters concurrently, and returns the units that must be repeated.
 func (r router) sendAll(ctx context.Context, units []unit, first bool) (again []unit) {
 	batches, owners := map[*master][]redis.Cmder{}, make([]*master, len(units))
 	unknown := r.load(ctx)
-	if ctx.Err() == context.DeadlineExceeded { // that says nothing about a master
+	// The caller's time is over, which says nothing about a master, so send nothing.
+	if ctx.Err() == context.DeadlineExceeded {
 		unknown = notSent(ctx.Err())
 	}
 	for i, u := range units {
@@ -162,7 +167,7 @@ func (r router) sendAll(ctx context.Context, units []unit, first bool) (again []
 	}
 	calls.Wait()
 	for i, u := range units {
-		// A master that refuses connections may have been replaced long ago.
+		// A failed connect is repeated once, because that master may have been replaced long ago.
 		if err := u.keyed.Err(); owners[i] != nil && err != nil && (r.redirected(u, owners[i]) || first && isDial(err)) {
 			again = append(again, u)
 		}
@@ -189,9 +194,9 @@ func (r router) send(ctx context.Context, m *master, cmds []redis.Cmder) {
 	}
 }
 
-// redirected reports whether the cluster has refused a unit, and learns from the answer. It does
-// not follow ASK: Redis runs no script with missing keys while a slot moves, and a queue always
-// has some.
+// redirected reports whether the cluster has refused a unit because of its slot, and updates the topology from the
+// answer. It does not follow ASK. While a slot moves, Redis runs no script that names missing keys, and some keys
+// of a queue are always missing.
 func (r router) redirected(u unit, from *master) bool {
 	err := u.keyed.Err()
 	if !isAnswer(err) {
@@ -224,7 +229,7 @@ func isDial(err error) bool {
 	return ok && op.Op == "dial"
 }
 
-// isNetwork reports a failed connection that this process has not closed itself.
+// isNetwork reports whether err is the failure of a connection that this process has not closed itself.
 func isNetwork(err error) bool {
 	return err != nil && !errors.Is(err, net.ErrClosed) &&
 		(errors.As(err, new(net.Error)) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF))

@@ -7,11 +7,12 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
+// The interfaces in this file exist to keep builds fast for users of Kelpie. If a type's fields or methods lead to
+// *redis.Client, the compiler writes about 1,500 wrapper methods in each package that uses the type, which takes
+// seconds. So the types that users hold, such as queue.Client, reach Redis only through these narrow interfaces.
+// TestAPackageOfJobsCompilesNoRedisClient checks that.
+
 // Commands is a Redis client whose methods do not lead to the type *redis.Client.
-//
-// For each package whose types lead there, the compiler writes about 1,500 wrapper methods, which
-// takes seconds. So the types that users hold, such as queue.Client, contain only Commands and
-// Handle. TestAPackageOfJobsCompilesNoRedisClient checks that.
 type Commands interface {
 	Sender
 	AddHook(redis.Hook)
@@ -27,8 +28,8 @@ type Pipe interface {
 	Exec(ctx context.Context) ([]redis.Cmder, error)
 }
 
-// Sender has the commands that Kelpie uses, of a client or a pipeline. It cannot embed redis.Cmdable, because the
-// result of each command like SCAN leads to *redis.Client. Whole gives these commands.
+// Sender lists the commands that Kelpie sends through a client or a pipeline. It cannot embed redis.Cmdable,
+// because the results of commands like SCAN lead to *redis.Client. Use Whole to send these commands.
 type Sender interface {
 	redis.ListCmdable
 	redis.ScriptingFunctionsCmdable
@@ -97,10 +98,11 @@ type Sender interface {
 	ZScore(ctx context.Context, key, member string) *redis.FloatCmd
 }
 
-// Whole returns all commands of a client or pipeline. Each of them comes from go-redis, or is a Client.
+// Whole returns a client or pipeline with all commands of go-redis. The conversion cannot fail, because each Sender
+// comes from go-redis or is a Client.
 func Whole(s Sender) redis.Cmdable { return s.(redis.Cmdable) }
 
-// Handle is a Client behind an interface, for the same reason. nil stands for a single server.
+// Handle gives access to the routing of a Client without naming that type. A nil Handle stands for a single server.
 type Handle struct{ routing }
 
 type routing interface {
@@ -113,7 +115,8 @@ type routing interface {
 	MasterOf(key string) string
 }
 
-// HandleOf returns nil unless c is a Client. If it were inlined, its callers would name that type.
+// HandleOf returns the Handle of c, or nil if c is not a Client. It must not be inlined, because its callers would
+// then name that type.
 //
 //go:noinline
 func HandleOf(c Commands) *Handle {
@@ -123,8 +126,8 @@ func HandleOf(c Commands) *Handle {
 	return nil
 }
 
-// Insist makes calls try a master that seems to be away, since it may only be slow. It is for
-// calls that hold up nothing else. h may be nil.
+// Insist returns a context whose calls try a master even if it seems to be down, because it may only be slow. Use
+// it for calls that hold up nothing else. h may be nil.
 func (h *Handle) Insist(ctx context.Context) context.Context {
 	if h == nil {
 		return ctx

@@ -13,14 +13,22 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
+// A client learns which master serves which hash slots by asking any server for CLUSTER SLOTS. It does so at its
+// first call, and again after a failover or a move of slots. At those times some servers are often down, so a
+// refresh asks a further server every 300 ms until one answers.
+//
+// An answer may also come from the wrong cluster, because a server of another cluster can get the address of a
+// former server. Jobs sent there would be lost to this cluster. So an answer counts only if it lists a node id that
+// the client already knows, and each new connection is checked in the same way.
+
 // layout is an answer to CLUSTER SLOTS. The first node of a range is its master.
 type layout []redis.ClusterSlot
 
 var errOtherCluster = errors.New("the server at this address belongs to another cluster")
 
-// Refresh asks the cluster for its masters. It asks the known servers in random order, since one
-// that is cut off has an old answer, and then the seeds. It accepts another cluster only from a
-// seed, and only if no server of the known cluster answers: then that one has been replaced.
+// Refresh asks the cluster for its masters. It asks the known servers in random order, because a server that is cut
+// off gives an outdated answer, and then it asks the seeds. It accepts another cluster only from a seed, and only
+// if no server of the known cluster answers. The known cluster must then have been replaced.
 func (t *topology) Refresh(ctx context.Context) (err error) {
 	t.mu.RLock()
 	servers := slices.Clone(t.servers)
@@ -53,7 +61,7 @@ func (t *topology) Refresh(ctx context.Context) (err error) {
 				return nil
 			case errors.Is(last.err, errOtherCluster) && slices.Contains(t.o.Seeds, last.from):
 				other = last
-			case !isAnswer(err): // a refusal says more than a server that is down
+			case !isAnswer(err): // keep a refusal, which says more than a server that is down
 				err = last.err
 			}
 		}
@@ -65,7 +73,7 @@ func (t *topology) Refresh(ctx context.Context) (err error) {
 	return notSent(cmp.Or(err, other.err))
 }
 
-// apply takes the layout that the server from has sent.
+// apply replaces the topology by the layout that the server at the address from has sent.
 func (t *topology) apply(slots layout, from string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -85,7 +93,8 @@ func (t *topology) apply(slots layout, from string) {
 	t.servers = slices.Compact(t.servers)
 }
 
-// ask uses a connection of its own: those of the pool may all be blocked.
+// ask asks one server for the layout. It opens its own connection, because all connections of the pool may be
+// blocked.
 func (t *topology) ask(ctx context.Context, addr string, timeout time.Duration) (layout, error) {
 	c := t.o.Connect(addr, nil)
 	defer c.Close()
@@ -107,11 +116,11 @@ func (t *topology) ask(ctx context.Context, addr string, timeout time.Duration) 
 
 func lacksRight(err error) bool { return strings.Contains(err.Error(), "NOPERM") }
 
-// checkConnection refuses a new connection to a server of another cluster. A check of redirects
-// would not be enough: that server may have the slot itself.
+// checkConnection refuses a new connection to a server of another cluster. It would not be enough to check
+// redirects, because that server may serve the slot itself, and then sends no redirect.
 func (t *topology) checkConnection(ctx context.Context, c *redis.Conn) error {
 	_, err := t.readLayout(ctx, c.Process)
-	if err == nil || lacksRight(err) { // a client can work with this right on one server only
+	if err == nil || lacksRight(err) { // a client also works if its user has this right on only one server
 		return nil
 	}
 	if errors.Is(err, errNoMaster) { // a new, empty server
@@ -120,8 +129,8 @@ func (t *topology) checkConnection(ctx context.Context, c *redis.Conn) error {
 	return fmt.Errorf("%w", notSent(err)) // go-redis unwraps it once
 }
 
-// readLayout sends CLUSTER SLOTS, since Redis 6.2 has no CLUSTER SHARDS. It returns a layout without
-// a known node together with errOtherCluster.
+// readLayout asks a server for the layout. It sends CLUSTER SLOTS, because Redis 6.2 has no CLUSTER SHARDS. If the
+// layout lists no known node, it is returned together with errOtherCluster.
 func (t *topology) readLayout(ctx context.Context, send func(context.Context, redis.Cmder) error) (layout, error) {
 	cmd := redis.NewCmd(ctx, "cluster", "slots")
 	if err := send(ctx, cmd); err != nil {
@@ -141,8 +150,8 @@ func (t *topology) readLayout(ctx context.Context, send func(context.Context, re
 	return slots, errOtherCluster
 }
 
-// parseLayout reads [[start, end, [host, port, id], ...], ...]. go-redis cannot read a null host,
-// which means the host that was asked.
+// parseLayout parses [[start, end, [host, port, id], ...], ...]. The parser of go-redis cannot be used, because it
+// fails on a null host, which stands for the host that was asked.
 func parseLayout(reply any) (slots layout) {
 	ranges, _ := reply.([]any)
 	for i := range ranges {

@@ -8,10 +8,16 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
+// A Redis Cluster assigns each key to one of 16,384 hash slots, and each slot to a master. To send a command
+// straight to the right master, the client must find the command's key, and compute its slot exactly as Redis does.
+// If a key contains a hash tag in braces, only the tag counts. So "kelpie:{mail}:jobs" and all other keys of the
+// queue mail are in one slot, and one script can change them together.
+
 // Slots is the number of hash slots.
 const Slots = 16384
 
-// Slot returns the hash slot of a key: CRC-16/XMODEM of its hash tag, or of all of it.
+// Slot returns the hash slot of a key: the CRC-16/XMODEM of its hash tag, or of the whole key if it has no tag,
+// modulo Slots.
 func Slot(key string) int {
 	_, rest, _ := strings.Cut(key, "{")
 	if tag, _, closed := strings.Cut(rest, "}"); closed && tag != "" {
@@ -27,7 +33,8 @@ func Slot(key string) int {
 	return int(crc % Slots)
 }
 
-// keyOf returns the first key of a command. A wrong guess costs a redirect.
+// keyOf returns the first key of a command, and whether it has one. It knows only the commands whose key is not
+// their first argument. A wrong guess only costs a redirect.
 func keyOf(cmd redis.Cmder) (string, bool) {
 	args, at := cmd.Args(), 1
 	switch cmd.Name() {

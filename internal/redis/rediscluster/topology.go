@@ -14,13 +14,21 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
+// A client must know which master serves each hash slot, and must not let one dead master hold up the calls to the
+// others. The topology keeps both facts.
+//
+// Suppose that a call to a master fails with a network error. The master is then suspected: further calls to it
+// wait while one check runs, for about a second. If the check gets no answer, the master is "away", and its calls
+// fail at once. Every 250 ms the check is repeated and the layout is refreshed, until the master answers or a
+// replica has taken over its slots.
+
 const (
 	askNext  = 300 * time.Millisecond // without an answer by then, the next server is asked too
 	askPause = 250 * time.Millisecond // between two refreshes
 )
 
-// topology knows which master has each slot, and which masters do not answer. It asks the cluster
-// only at first and after an error.
+// topology knows which master has each slot, and which masters do not answer. It asks the cluster only at the first
+// call and after an error.
 type topology struct {
 	o       Options
 	home    int
@@ -46,9 +54,9 @@ type master struct {
 	addr   string
 	client *redis.Client
 
-	// under topology.mu
-	checking chan struct{} // after a failed call; closed when it is known whether the master answers
-	away     error         // why it does not
+	// topology.mu guards these fields.
+	checking chan struct{} // set after a failed call; closed when it is known whether the master answers
+	away     error         // why the master does not answer, or nil
 }
 
 func newTopology(o Options, server *redis.Options) *topology {
@@ -69,15 +77,15 @@ func (t *topology) close() {
 	t.running.Wait()
 }
 
-// Closed is closed when the client is.
+// Closed returns a channel that is closed when the client is closed.
 func (t *topology) Closed() <-chan struct{} { return t.life.Done() }
 
-// CheckTimeout is how long to wait for a master if that holds up other work. It is 1 s, and grows
-// with time-outs that the user has raised.
+// CheckTimeout is how long to wait for a master if that wait holds up other work. It is 1 s, or more if the user
+// has raised the timeouts.
 func (t *topology) CheckTimeout() time.Duration { return t.checkTimeout }
 
-// Suspect is for callers of Master.Client whose call has failed. It checks the master and asks who
-// has its slots.
+// Suspect checks whether a master still answers, and refreshes the layout. Call it when a call through
+// Master.Client has failed, because the router does not see such calls.
 func (t *topology) Suspect(addr string) {
 	t.mu.RLock()
 	m := t.masters[addr]
@@ -130,7 +138,8 @@ var errNoMaster = &AgainError{"no master is known"}
 
 type insistKey struct{}
 
-// usable returns the master of a slot, unless it is away.
+// usable returns the master of a slot, or an error if that master is away. While the master is being checked, it
+// waits for the result.
 func (t *topology) usable(ctx context.Context, slot int) (*master, error) {
 	for {
 		t.mu.RLock()
@@ -159,7 +168,7 @@ func (t *topology) usable(ctx context.Context, slot int) (*master, error) {
 	}
 }
 
-// notSent makes an error one of connecting, which tells callers that nothing was sent.
+// notSent wraps err as a dial error, which tells callers that nothing was sent to Redis.
 func notSent(err error) error {
 	if err == nil || isAnswer(err) || isDial(err) {
 		return err
@@ -167,7 +176,8 @@ func notSent(err error) error {
 	return &net.OpError{Op: "dial", Net: "tcp", Err: err}
 }
 
-// suspect checks a master after a failed call, until it answers or has no slots any more.
+// suspect starts to check a master after a failed call. The checks go on until the master answers or has no slots
+// any more.
 func (t *topology) suspect(m *master) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -181,6 +191,7 @@ func (t *topology) suspect(m *master) {
 	})
 }
 
+// isAway checks a master once, records the result, and reports whether the master must be checked again.
 func (t *topology) isAway(m *master) bool {
 	_, err := t.ask(t.life, m.addr, t.checkTimeout)
 	if isAnswer(err) && !errors.Is(err, errNoMaster) {
@@ -200,7 +211,7 @@ func (t *topology) isAway(m *master) bool {
 	return m.away != nil
 }
 
-// moved applies a redirect that the server from has sent.
+// moved applies a MOVED redirect: the server at from has said that the slot is served at addr.
 func (t *topology) moved(slot int, addr, from string) {
 	t.mu.Lock()
 	t.owners[slot] = t.master(resolve(addr, from))
@@ -208,8 +219,8 @@ func (t *topology) moved(slot int, addr, from string) {
 	t.refreshSoon() // slots rarely move alone
 }
 
-// resolve completes an address that the server from has announced. Redis leaves out a host that it
-// does not know, and the brackets of IPv6.
+// resolve completes an address that the server at from has announced. Redis leaves out a host that it does not
+// know, and the host of from is then used. Redis also leaves out the brackets of IPv6.
 func resolve(addr, from string) string {
 	colon := strings.LastIndexByte(addr, ':')
 	host := strings.Trim(addr[:max(colon, 0)], "[]?")
@@ -231,7 +242,7 @@ func (t *topology) master(addr string) *master {
 	return t.masters[addr]
 }
 
-// load makes the first refresh.
+// load makes the first refresh, unless that has been done. Concurrent callers wait for one refresh.
 func (t *topology) load(ctx context.Context) error {
 	loaded := func() bool {
 		t.mu.RLock()

@@ -14,8 +14,12 @@ import (
 	"github.com/redis/go-redis/v9/maintnotifications"
 )
 
-// link is one connection to a Sentinel or a server. Unlike a pool it never dials again, so
-// go-redis neither logs nor delays the attempts to reach a machine that is down.
+// Sentinels are the Redis processes that watch the master and replace it when it fails. A client asks them which
+// server is the master. This file makes one connection to a Sentinel or a server, and asks one Sentinel that
+// question. watch.go repeats the question every 500 ms, and rule.go draws the conclusions from the answers.
+
+// link is one connection to a Sentinel or a server. Unlike a pool, it never dials again by itself. So go-redis
+// neither logs nor delays the attempts to reach a machine that is down.
 type link struct {
 	*redis.Client
 	conn net.Conn
@@ -39,7 +43,7 @@ func (h *Handle) openSentinel(ctx context.Context, addr string) (*link, error) {
 	return h.open(ctx, addr, redis.Options{Username: h.address.Username, Password: h.address.Password, ReadTimeout: h.server.DialTimeout, OnConnect: h.server.OnConnect})
 }
 
-// close may be called on nil.
+// close closes the link. It may be called on nil.
 func (l *link) close() {
 	if l != nil {
 		l.stop()
@@ -56,7 +60,8 @@ func (l *link) send(ctx context.Context, cmds ...redis.Cmder) {
 	markUnsent(cmds, err)
 }
 
-// markUnsent gives err to the commands of a pipeline that was refused as a whole, as at the login.
+// markUnsent gives err to each command of a pipeline that has failed as a whole, for example at the login. In that
+// case go-redis sets no error on the commands.
 func markUnsent(cmds []redis.Cmder, err error) {
 	if err != nil && firstError(cmds) == nil {
 		for _, cmd := range cmds {
@@ -77,8 +82,8 @@ func firstError(cmds []redis.Cmder) error {
 // isReply reports whether an error is a reply of the server.
 func isReply(err error) bool { return errors.As(err, new(redis.Error)) }
 
-// ask asks a Sentinel about a master. Without confirmation it needs only the right to
-// GET-MASTER-ADDR-BY-NAME.
+// ask asks a Sentinel about the master with this name. If replies are not confirmed, the Sentinel's user needs only
+// the right to SENTINEL GET-MASTER-ADDR-BY-NAME.
 func (l *link) ask(ctx context.Context, name string) answer {
 	a := answer{asked: time.Now()}
 	leadsTo := redis.NewStringSliceCmd(ctx, "sentinel", "get-master-addr-by-name", name)
@@ -91,7 +96,8 @@ func (l *link) ask(ctx context.Context, name string) answer {
 		l.send(ctx, leadsTo, peers)
 		a.err = leadsTo.Err()
 	}
-	if errors.Is(a.err, redis.Nil) || a.err == nil && len(leadsTo.Val()) != 2 { // callers would take Nil for "no such job"
+	// Do not return redis.Nil, because callers would take it for "no such job".
+	if errors.Is(a.err, redis.Nil) || a.err == nil && len(leadsTo.Val()) != 2 {
 		a.err = unknownMasterError(name)
 	}
 	if a.err != nil {
@@ -109,7 +115,7 @@ func (l *link) ask(ctx context.Context, name string) answer {
 	return a
 }
 
-// IsUnknownMaster reports that the Sentinels answer, but watch no master of that name.
+// IsUnknownMaster reports whether err says that the Sentinels answer, but watch no master of that name.
 func IsUnknownMaster(err error) bool { return errors.As(err, new(unknownMasterError)) }
 
 type unknownMasterError string

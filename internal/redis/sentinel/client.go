@@ -17,15 +17,22 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/netio"
 )
 
+// Behind Sentinels, the master's address changes with each failover. The rest of Kelpie should not have to know
+// that. So NewClient returns an ordinary go-redis client whose dialer connects to the server that the Sentinels
+// name at that moment.
+//
+// A replaced master may still accept writes for a while, and these writes are lost. So each connection is tied to
+// the master that it was made for, and is closed as soon as the Sentinels name another server.
+
 // Address names a master and its Sentinels.
 type Address struct {
 	Master             string
 	Sentinels          []string // host:port
 	Username, Password string   // of the Sentinels
-	TLS                string   // describes the settings of TLS; clients with different ones share no connection
+	TLS                string   // describes the TLS settings; clients whose settings differ share no connection
 	MovingToTLS        bool     // each port may still be plain: see dialEither
 
-	// DialTLS surrounds each connection with TLS, and may change its settings or repeat it. It may be nil.
+	// DialTLS wraps each attempt to connect with TLS, and may change its settings or repeat it. It may be nil.
 	DialTLS func(config *tls.Config, connect func(*tls.Config) (net.Conn, error)) (net.Conn, error)
 }
 
@@ -37,7 +44,8 @@ type Handle struct {
 	observer atomic.Pointer[Observer]
 }
 
-// Status is a Handle, also a nil one, whose type does not lead to *redis.Client: see rediscluster.Commands.
+// Status is an interface for a Handle, which may be nil. Unlike Handle, its type does not lead to *redis.Client,
+// which keeps builds fast: see rediscluster.Commands.
 type Status interface {
 	IsUsed() bool
 	Confirms() bool
@@ -47,19 +55,22 @@ type Status interface {
 	Inspect(ctx context.Context, prefix string) *Reserve
 }
 
-// IsUsed reports that the client comes from a Sentinel address.
+// IsUsed reports whether the client was made from a Sentinel address.
 func (h *Handle) IsUsed() bool { return h != nil }
 
 // watches lets all clients of a process share the connections to their Sentinels.
 var watches sync.Map
 
-// clientAddr stands in the options of a client, in place of the address of a server.
+// clientAddr takes the place of a server's address in the options of a client. HandleOf recognizes the client by
+// it.
 const clientAddr = "Sentinel"
 
 // NewClient returns a client of the master, with the options of server. It does not connect yet.
 func NewClient(a Address, server *redis.Options) *redis.Client {
 	h := &Handle{address: a, server: *server, watch: &watch{address: a}}
-	if server.Dialer == nil && server.OnConnect == nil { // a program's own may lead elsewhere, or log in
+	// A program's own dialer or OnConnect may connect elsewhere or log in differently, so such a client shares no
+	// watch.
+	if server.Dialer == nil && server.OnConnect == nil {
 		key := a
 		key.DialTLS = nil
 		shared, _ := watches.LoadOrStore(fmt.Sprintf("%#v", key), h.watch)
@@ -76,11 +87,12 @@ func NewClient(a Address, server *redis.Options) *redis.Client {
 	return rdb
 }
 
-// handleKey is the key of a **Handle in a context. With it, dialMaster only stores its handle.
+// handleKey is the key of a **Handle in a context. With such a context, dialMaster does not connect, but only
+// stores its handle there.
 type handleKey struct{}
 
-// HandleOf returns the handle of a client from NewClient, and nil for any other. It does no I/O.
-// The dialer carries the handle, since a *redis.Client has no field for it.
+// HandleOf returns the handle of a client from NewClient, and nil for any other client. It does no I/O. A
+// *redis.Client has no field for the handle, so HandleOf gets it from the client's dialer.
 func HandleOf(rdb any) (h *Handle) {
 	if c, ok := rdb.(interface{ Options() *redis.Options }); ok && c.Options().Addr == clientAddr {
 		_, _ = c.Options().Dialer(context.WithValue(context.Background(), handleKey{}, &h), "", "")
@@ -102,8 +114,8 @@ func (h *Handle) Master() string {
 	return h.watch.master.address()
 }
 
-// MasterIsDown reports that two of three Sentinels have just flagged the master as down. No client
-// gets a confirmed reply then. It does no I/O, and is false without confirmation.
+// MasterIsDown reports whether two of the three Sentinels have flagged the master as down within the last second.
+// No client can get a confirmed reply then. It does no I/O, and is always false if replies are not confirmed.
 func (h *Handle) MasterIsDown() bool {
 	if !h.Confirms() {
 		return false
@@ -125,7 +137,8 @@ func (h *Handle) Watch() (stop func()) {
 	return h.watch.release
 }
 
-// dialMaster connects to the master. If that changes meanwhile, it turns to the new one.
+// dialMaster connects to the master. If the master changes meanwhile, it gives up that attempt and connects to the
+// new master.
 func (h *Handle) dialMaster(ctx context.Context, _, _ string) (net.Conn, error) {
 	if to, ok := ctx.Value(handleKey{}).(**Handle); ok {
 		*to = h
@@ -169,7 +182,7 @@ func (h *Handle) dial(ctx context.Context, addr string) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, "tcp", addr)
 }
 
-// dialError tells callers that nothing was sent.
+// dialError wraps err as a dial error, which tells callers that nothing was sent.
 func dialError(err error) error { return &net.OpError{Op: "dial", Net: "tcp", Err: err} }
 
 // refusalError explains a refusal, and counts as a reply of Redis.
@@ -185,7 +198,8 @@ type masterConn struct {
 	release func()
 }
 
-// track makes a connection hold the watch until its pool closes it.
+// track ties a connection to its master, so that a failover closes it. The connection also keeps the watch running
+// until its pool closes it.
 func (h *Handle) track(conn net.Conn, m *master) net.Conn {
 	if h.server.Protocol == 2 {
 		conn = netio.Checkable(conn)
@@ -198,8 +212,8 @@ func (h *Handle) track(conn net.Conn, m *master) net.Conn {
 	})}
 }
 
-// Write refuses at once after a failover. So a command goes to no older master than the one that
-// was known before it.
+// Write fails at once after a failover. So a command never goes to an older master than the one that was known when
+// the command began.
 func (c *masterConn) Write(p []byte) (int, error) {
 	if c.master.ctx.Err() != nil {
 		return 0, net.ErrClosed

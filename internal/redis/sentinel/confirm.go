@@ -12,10 +12,19 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-const (
-	channel = "kelpie" // of PUBLISH; nobody listens
+// Redis replies to a write before its replicas have it. If the master dies in that moment, the next master lacks a
+// job that the producer believes to be stored. On three machines, Kelpie therefore confirms each reply before the
+// caller sees it.
+//
+// A hook of go-redis appends PUBLISH and WAIT to each command or pipeline. If both replicas acknowledge, the reply
+// is confirmed. If only one does, the Sentinels must show that they are not promoting the other replica. In any
+// other case the caller gets a LostError, as if the connection had broken. doc.go explains the protocol.
 
-	// A long poll blocks for 1 s, and has 3 s for that and both waits.
+const (
+	channel = "kelpie" // the channel of PUBLISH; nobody subscribes to it
+
+	// These are the timeouts of WAIT for one replica and for both. A long poll has 3 s in total, which must cover
+	// its own 1 s of blocking and both waits.
 	waitForOneMS  = 1500
 	waitForBothMS = 100
 
@@ -35,18 +44,19 @@ type mark int
 
 const (
 	unconfirmed mark = iota // the caller needs no confirmation
-	confirming              // the pipeline has its WAITs already
+	confirming              // the pipeline already contains its WAITs
 	alone                   // the call shares no pipeline
 )
 
-// Unconfirmed marks calls that need no confirmation, because nothing is decided by their replies.
-// They also work while both replicas are down.
+// Unconfirmed returns a context for calls that need no confirmation, because no decision depends on their replies.
+// Such calls also work while both replicas are down.
 func Unconfirmed(ctx context.Context) context.Context {
 	return context.WithValue(ctx, unconfirmed, true)
 }
 
-// touchesData is false for commands that set up a connection or describe the server. BLPOP only
-// takes a hint that jobs may wait.
+// touchesData reports whether a command's reply needs confirmation. It is false for commands that set up a
+// connection or describe the server. It is also false for BLPOP, which Kelpie uses only for hints that jobs may be
+// waiting.
 func touchesData(cmd redis.Cmder) bool {
 	switch cmd.Name() {
 	case "hello", "auth", "select", "client", "ping", "watch", "unwatch", "info", "time", "blpop":
@@ -55,14 +65,14 @@ func touchesData(cmd redis.Cmder) bool {
 	return true
 }
 
-// Observer runs a call. cmd is nil for a pipeline.
+// Observer wraps a call to Redis, and must run call. cmd is nil for a pipeline.
 type Observer func(ctx context.Context, cmd redis.Cmder, call func() error) error
 
-// Observe lets o see each call of a client that confirms replies. A hook of go-redis would see only
-// pipelines, and not whether they were confirmed.
+// Observe lets o see each call of a client that confirms replies. An ordinary hook of go-redis would see only the
+// pipelines that are sent, and not whether they were confirmed.
 func (h *Handle) Observe(o Observer) { h.observer.Store(&o) }
 
-// confirmer is the first hook of a client.
+// confirmer is the first hook of a client, and confirms its replies.
 type confirmer struct {
 	*Handle
 	rdb    *redis.Client
@@ -121,7 +131,8 @@ func (c confirmer) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.Pro
 	}
 }
 
-// call confirms the commands of one caller: in a shared pipeline if it may, or else with send.
+// call sends and confirms the commands of one caller. They share a pipeline with other calls if they may, and are
+// otherwise sent with send.
 func (c confirmer) call(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
 	switch bytes, mayShare := sharedSize(ctx, cmds); {
 	case mayShare:
@@ -151,7 +162,8 @@ func (h *Handle) confirm(ctx context.Context, cmds []redis.Cmder, send redis.Pro
 	}
 }
 
-// sendAndWait returns a LostError unless the replies are confirmed.
+// sendAndWait sends the commands, followed by PUBLISH and the WAITs. It returns a LostError unless their replies
+// are confirmed.
 func (w *watch) sendAndWait(ctx context.Context, m *master, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
 	all := append(make([]redis.Cmder, 0, len(cmds)+5), cmds...)
 	all = append(all, redis.NewIntCmd(ctx, "publish", channel, ""))
@@ -161,7 +173,8 @@ func (w *watch) sendAndWait(ctx context.Context, m *master, cmds []redis.Cmder, 
 	all = append(all, waits.cmds...)
 	markUnsent(all, send(ctx, all))
 	if err := cmp.Or(firstError(published), waits.err()); err != nil {
-		return LostError(err.Error()) // not wrapped: a refusal of WAIT does not mean that nothing was stored
+		// The error is not wrapped, because a refused WAIT must not look as if nothing was stored.
+		return LostError(err.Error())
 	}
 	if lag, ok := waits.lag(); ok {
 		w.second.measured(time.Now(), lag, w.answerTime())
@@ -191,7 +204,7 @@ func (w *watch) sendAndWait(ctx context.Context, m *master, cmds []redis.Cmder, 
 // waits are the commands at the end of a pipeline that wait for the replicas.
 type waits struct {
 	cmds          []redis.Cmder
-	one, both     *redis.IntCmd  // each counts all replicas that have answered
+	one, both     *redis.IntCmd  // wait for 1 and for 2 replicas; each returns how many have acknowledged
 	before, after *redis.TimeCmd // the master's clock around the wait for both, if that is measured
 }
 
@@ -209,7 +222,8 @@ func newWaits(ctx context.Context, p plan) waits {
 	return w
 }
 
-// err leaves out TIME, to which the user may have no right.
+// err returns the error of a WAIT. It ignores the errors of TIME, because the user may lack the right to that
+// command.
 func (w waits) err() error { return cmp.Or(w.both.Err(), w.one.Err()) }
 
 func (w waits) replicas() int64 { return max(w.one.Val(), w.both.Val()) }
@@ -222,8 +236,8 @@ func (w waits) lag() (_ time.Duration, ok bool) {
 	return w.after.Val().Sub(w.before.Val()), true
 }
 
-// checkRights refuses a new connection whose user cannot confirm. Otherwise each of its writes
-// would be applied, and then reported as unknown.
+// checkRights refuses a new connection whose user lacks the rights to PUBLISH and WAIT. Otherwise each of its
+// writes would be applied, and then reported as having an unknown outcome.
 func (h *Handle) checkRights(ctx context.Context, conn *redis.Conn) error {
 	ctx = Unconfirmed(ctx)
 	if own := h.server.OnConnect; own != nil { // it may log in
@@ -244,7 +258,7 @@ func (h *Handle) checkRights(ctx context.Context, conn *redis.Conn) error {
 			return err
 		}
 	}
-	if isReply(err) { // such as LOADING, which the command itself will meet
+	if isReply(err) { // such as LOADING, which the caller's own command will get too
 		return nil
 	}
 	return err

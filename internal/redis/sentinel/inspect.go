@@ -14,15 +14,20 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
 
+// A cluster can work normally although its next failover would fail, for example because a replica is behind or a
+// Sentinel is down. To show that in time, Inspect asks every Sentinel, and every server that they name, for its
+// state. It asks all at once and stops after 1.5 s, so that a dead machine does not hide the others. This file only
+// collects the reports. trouble.go judges them, and reserve.go builds the result.
+
 const (
 	inspectTimeout = 1500 * time.Millisecond // a scrape of the metrics has 2 s
 	catchUp        = time.Second             // a replica that needs longer is behind
 )
 
-// fields are those of INFO, or those that a Sentinel has about an instance.
+// fields maps names to values, from a reply to INFO or from a Sentinel's description of an instance.
 type fields = map[string]string
 
-// sentinelReport is what one Sentinel knows. Parts to which its user has no right are empty.
+// sentinelReport is what one Sentinel knows. The parts that its user has no right to read are empty.
 type sentinelReport struct {
 	addr            string
 	err             error
@@ -36,15 +41,15 @@ type sentinelReport struct {
 type serverReport struct {
 	err    error
 	info   fields
-	offset int64 // of a master, before it has waited for its replicas
+	offset int64 // a master's replication offset, before it has waited for its replicas
 
-	isCutShort bool // the replicas have not had all of catchUp to reach the offset
+	isCutShort bool // time ran out, so the replicas had less than catchUp to reach the offset
 
-	ahead *time.Duration // its clock, against ours
+	ahead *time.Duration // how far its clock is ahead of this process's clock
 	facts []health.Facts // that the keepers have stored
 }
 
-// inspection has the reports of all Sentinels, and of the servers that they name.
+// inspection contains the reports of all Sentinels, and of the servers that they name.
 type inspection struct {
 	sentinels []sentinelReport
 	servers   map[string]*serverReport
@@ -62,7 +67,8 @@ func (h *Handle) Inspect(ctx context.Context, prefix string) *Reserve {
 	in := inspection{sentinels: make([]sentinelReport, len(h.address.Sentinels)), servers: map[string]*serverReport{}}
 	var calls sync.WaitGroup
 	var mu sync.Mutex
-	visit := func(addr string) { // at once, so that a silent Sentinel does not use up the time
+	// A server is visited as soon as any Sentinel names it, so that a silent Sentinel does not use up the time.
+	visit := func(addr string) {
 		mu.Lock()
 		defer mu.Unlock()
 		if addr != "" && in.servers[addr] == nil {
@@ -76,7 +82,8 @@ func (h *Handle) Inspect(ctx context.Context, prefix string) *Reserve {
 			in.sentinels[i] = h.inspectSentinel(ctx, addr)
 			visit(in.sentinels[i].leadsTo)
 			for _, replica := range in.sentinels[i].replicas {
-				if replica["port"] != "0" { // a Sentinel takes a backup for a replica, and never forgets it
+				// A Sentinel mistakes a backup's connection for a replica with port 0, and never forgets it.
+				if replica["port"] != "0" {
 					visit(addrOf(replica))
 				}
 			}
@@ -111,6 +118,8 @@ func (h *Handle) inspectSentinel(ctx context.Context, addr string) sentinelRepor
 	return sentinelReport{addr, nil, a.leadsTo, parseFields(info.Val(), "\r\n", ":"), master.Val(), replicas.Val(), peers.Val(), peers.Err() != nil}
 }
 
+// inspectServer reads the state of one server. If replies are confirmed, it also has a master wait for its
+// replicas, so that only a replica that cannot catch up within a second counts as behind.
 func (h *Handle) inspectServer(ctx context.Context, addr, prefix string) serverReport {
 	l, err := h.open(ctx, addr, h.server)
 	if err != nil {
@@ -147,7 +156,7 @@ func (h *Handle) inspectServer(ctx context.Context, addr, prefix string) serverR
 
 // waitFor returns how long a master may wait for its replicas, so that its reply still arrives in time.
 func waitFor(left, roundTrip time.Duration) time.Duration {
-	const timerOfRedis = 150 * time.Millisecond                               // it ends a wait up to 100 ms late
+	const timerOfRedis = 150 * time.Millisecond                               // Redis ends a wait up to 100 ms late
 	return min(max(left-timerOfRedis-2*roundTrip, time.Millisecond), catchUp) // 0 would wait for ever
 }
 

@@ -7,8 +7,13 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
 
+// An inspection finds Redis servers and Sentinels, but an operator repairs machines. In the setup with three
+// machines, each machine runs one server, one Sentinel, and a keeper that publishes facts about the machine, such
+// as its free disk space. This file groups the instances by their IP address, adds the keepers' facts, and passes
+// them to package health, which says what is wrong with each machine.
+
 func hostOf(addr string) string {
-	host, _, _ := net.SplitHostPort(addr) // "" is no machine
+	host, _, _ := net.SplitHostPort(addr) // an invalid address gives "", which matches no machine
 	return host
 }
 
@@ -21,7 +26,8 @@ func (in inspection) machines(instances []Instance) []health.Machine {
 	}
 	for _, i := range instances {
 		if host := hostOf(i.Addr); i.Role == "sentinel" && net.ParseIP(host) != nil && find(host) < 0 {
-			// A server that no Sentinel names cannot be asked. Its Sentinel stands for the machine.
+			// A server that no Sentinel names cannot be asked. If the machine's Sentinel is silent, the server is
+			// taken to be silent too.
 			unknown := symptom(health.Stopped, "is not known to a Sentinel")
 			if i.symptom.Cause == health.Silent {
 				unknown = i.symptom
@@ -51,7 +57,8 @@ func (in inspection) machines(instances []Instance) []health.Machine {
 	return health.Diagnose(all)
 }
 
-// facts prefers those of this machine's keeper, then the master's, and then a replica's last copy.
+// facts returns the keepers' facts from the freshest source: the file of this machine's keeper, or else the master,
+// or else the last copy that a replica has.
 func (in inspection) facts(instances []Instance, find func(host string) int) []health.Facts {
 	if len(in.local) > 0 && find(in.local[0].Address) >= 0 {
 		return in.local
@@ -64,7 +71,7 @@ func (in inspection) facts(instances []Instance, find func(host string) int) []h
 	return nil
 }
 
-// LacksOfMachines names the troubles that keep the reserve from being whole.
+// LacksOfMachines describes the troubles of single machines that keep the reserve from being ready for a failover.
 func (r *Reserve) LacksOfMachines() (lacks []string) {
 	for _, m := range r.Machines {
 		for _, t := range m.Troubles {
@@ -80,5 +87,5 @@ func (r *Reserve) hasMachineFor(i Instance) bool {
 	return slices.ContainsFunc(r.Machines, func(m health.Machine) bool { return m.Address == hostOf(i.Addr) })
 }
 
-// OtherLacks returns the lacks that are no trouble of one machine.
+// OtherLacks returns the entries of r.Lacks that do not belong to a single machine.
 func (r *Reserve) OtherLacks() []string { return r.Lacks[len(r.LacksOfMachines()):] }

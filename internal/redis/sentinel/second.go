@@ -5,12 +5,21 @@ import (
 	"time"
 )
 
-const (
-	skipSecondFor = 5 * time.Second        // then one call tries it again
-	measureEvery  = 250 * time.Millisecond // while the second replica is quick
-	slowInARow    = 5                      // measurements that make it slow
+// Once one replica has acknowledged a reply, there are two ways to confirm it: wait for the second replica, or ask
+// the Sentinels. Waiting is normally quicker. But if the second replica is down or has a slow disk, each call would
+// wait up to 100 ms for it.
+//
+// So every 250 ms, one call measures how much later the second replica answers. Suppose that it is 30 ms later in
+// five measurements in a row, while the Sentinels answer in 1 ms. Calls then skip it and ask the Sentinels, and
+// every 5 s one call tries it again. The same happens after it has once failed to answer in time.
 
-	// slowMargin is how much more than a question to the Sentinels the second replica may cost.
+const (
+	skipSecondFor = 5 * time.Second        // after this time, one call tries the second replica again
+	measureEvery  = 250 * time.Millisecond // between two measurements, while the second replica is quick
+	slowInARow    = 5                      // after so many slow measurements in a row, it counts as slow
+
+	// slowMargin is how much longer than a question to the Sentinels the second replica may take without being
+	// slow.
 	slowMargin = 2 * time.Millisecond
 )
 
@@ -20,11 +29,11 @@ type plan int
 const (
 	waitForSecond plan = iota
 	measureSecond      // wait for it, and measure how much later than the first it answers
-	skipSecond         // ask the Sentinels unless it has answered too
+	skipSecond         // do not wait for it; ask the Sentinels unless it has already answered
 )
 
-// secondReplica chooses the quicker way to a confirmation: the answer of the second replica, or
-// those of the Sentinels. Both are equally safe, so a wrong choice costs only time.
+// secondReplica chooses the quicker way to a confirmation: the answer of the second replica, or the answers of the
+// Sentinels. Both ways are equally safe, so a wrong choice costs only time.
 type secondReplica struct {
 	mu        sync.Mutex
 	isMissing bool      // it has not answered in time
@@ -32,7 +41,8 @@ type secondReplica struct {
 	next      time.Time // of the next measurement
 }
 
-// plan is for a call that begins now. sentinelsWork says that they would confirm a reply.
+// plan returns the plan for a call that begins now. sentinelsWork reports whether the Sentinels would confirm a
+// reply at present.
 func (s *secondReplica) plan(now time.Time, sentinelsWork func() bool) plan {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -50,7 +60,8 @@ func (s *secondReplica) plan(now time.Time, sentinelsWork func() bool) plan {
 	return measureSecond
 }
 
-// measured notes how much later than the first replica it has answered, and how long the Sentinels take.
+// measured records a measurement. lag is how much later than the first replica the second has answered, and
+// sentinels is how long the Sentinels take to answer.
 func (s *secondReplica) measured(now time.Time, lag, sentinels time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -64,21 +75,22 @@ func (s *secondReplica) measured(now time.Time, lag, sentinels time.Duration) {
 	}
 }
 
-// answered notes that it has confirmed a call.
+// answered records that the second replica has acknowledged a call.
 func (s *secondReplica) answered() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.isMissing = false
 }
 
-// missed notes that a call has waited for it in vain.
+// missed records that a call has waited in vain for the second replica.
 func (s *secondReplica) missed(now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.isMissing, s.next = true, now.Add(skipSecondFor)
 }
 
-// sentinelsFailed notes that they have not confirmed a reply. A slow replica is better than that.
+// sentinelsFailed records that the Sentinels have not confirmed a reply. Calls then wait for a slow second replica
+// again, because a slow confirmation is better than none.
 func (s *secondReplica) sentinelsFailed() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -10,39 +10,45 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// MaxSharedCall is the size in bytes of the largest call that shares a pipeline. Others need not
-// wait for a larger one.
+// A confirmed call must wait until the replicas have written it to disk. If 100 goroutines each made their own
+// call, they would need 100 connections and 100 confirmations. So the concurrent calls of a client share a
+// pipeline, like a group commit in a database. The first call is sent at once, and the other 99 are collected
+// meanwhile and sent together. A call that is large, blocks, or has little time left is sent alone.
+
+// MaxSharedCall is the size in bytes of the largest call that shares a pipeline. A larger call is sent alone, so
+// that other calls need not wait for it.
 const MaxSharedCall = 64 << 10
 
 const (
 	maxSharedCalls = 256       // in one pipeline
-	maxSharedBytes = 512 << 10 // the same
+	maxSharedBytes = 512 << 10 // in one pipeline
 
-	// A pipeline ends at the first deadline of its calls. So a call with less time goes alone.
+	// A pipeline ends at the earliest deadline of its calls. So a call with less time than this is sent alone,
+	// where it cannot cut other calls short.
 	leastTimeToShare = 2 * time.Second
 
-	// A call waits at most so long for the pipeline before it, whose connection may hang.
+	// A call waits at most this long for the previous pipeline, whose connection may hang.
 	longestQueueing = 50 * time.Millisecond
 )
 
-// Alone marks calls that must not wait for the payloads of others, such as heartbeats. Each takes a
-// connection of the pool.
+// Alone returns a context for calls that must not wait for the payloads of other calls, such as heartbeats. Each
+// such call takes its own connection from the pool.
 func Alone(ctx context.Context) context.Context { return context.WithValue(ctx, alone, true) }
 
 // sharer lets the concurrent calls of a client share one pipeline. They then need one connection,
 // one sync on each server and one confirmation.
 //
-// A call that finds no pipeline in flight is sent at once. Calls that arrive meanwhile form the next
-// one. It is sent when the one before it has ended, when it is full, or after longestQueueing.
+// A call that finds no pipeline in flight is sent at once. Calls that arrive meanwhile form the next pipeline. That
+// is sent when the previous pipeline has ended, when it is full, or after longestQueueing.
 type sharer struct {
 	send func(context.Context, []redis.Cmder) // it leaves the errors in the commands
 
 	mu      sync.Mutex
-	sending *pipeline // the newest one in flight, or nil
-	next    *pipeline // the one that calls join, or nil
+	sending *pipeline // the newest pipeline in flight, or nil
+	next    *pipeline // the pipeline that new calls join, or nil
 }
 
-// pipeline has the commands of some calls. Its first caller sends it.
+// pipeline collects the commands of several calls. The goroutine of its first call sends it.
 type pipeline struct {
 	cmds         []redis.Cmder
 	calls, bytes int
@@ -52,9 +58,11 @@ type pipeline struct {
 	done chan struct{} // closed when the commands have their replies
 }
 
-// sharedSize returns whether a call may share a pipeline, and its bytes if only they decide that.
+// sharedSize returns the size of a call in bytes, and whether the call may share a pipeline. The size is 0 if the
+// call must be sent alone for another reason than its size.
 func sharedSize(ctx context.Context, cmds []redis.Cmder) (bytes int, mayShare bool) {
-	if ctx.Err() != nil || ctx.Value(alone) != nil || ctx.Value(confirming) != nil { // the last is a call of a hook
+	// The mark confirming means that a hook makes this call while a pipeline is being sent.
+	if ctx.Err() != nil || ctx.Value(alone) != nil || ctx.Value(confirming) != nil {
 		return 0, false
 	}
 	if end, ok := ctx.Deadline(); ok && time.Until(end) < leastTimeToShare {
@@ -98,7 +106,7 @@ func (s *sharer) do(ctx context.Context, cmds []redis.Cmder, bytes int) {
 		return
 	}
 	s.awaitTurn(p)
-	ctx = context.WithoutCancel(ctx) // the others must not depend on this caller
+	ctx = context.WithoutCancel(ctx) // the other calls must not fail if this caller gives up
 	if !p.deadline.IsZero() {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithDeadline(ctx, p.deadline)
@@ -129,7 +137,7 @@ func (s *sharer) join(ctx context.Context, cmds []redis.Cmder, bytes int) (p *pi
 	return p, p.calls == 1
 }
 
-// release lets the next pipeline go, if there is one. The caller holds mu.
+// release lets the first caller of the next pipeline send it, if there is such a pipeline. The caller holds mu.
 func (s *sharer) release() {
 	s.sending, s.next = s.next, nil
 	if s.sending != nil {
@@ -157,7 +165,8 @@ func (s *sharer) awaitTurn(p *pipeline) {
 	}
 }
 
-// finish hands out the replies of p. The next pipeline goes when their callers had time to join it.
+// finish wakes the callers of p, whose replies have arrived. The next pipeline is sent once these callers have had
+// a moment to join it with their next calls.
 func (s *sharer) finish(p *pipeline) {
 	expected := s.waiting() + p.calls
 	close(p.done)
@@ -187,11 +196,11 @@ func (s *sharer) waiting() int {
 	return s.next.calls
 }
 
-// AwaitCallers gives callers that have just got their replies a moment to come back with their next
-// calls. Otherwise two halves of them would take turns, and each half would wait for the disks alone.
-// It returns when the expected number waits, or when no more arrive.
+// AwaitCallers gives callers that have just got their replies a moment to come back with their next calls.
+// Otherwise the callers would split into two halves that take turns, and each half would wait for a sync of its
+// own. It returns when the expected number of callers is waiting, when none has arrived for 100 µs, or after 1 ms.
 func AwaitCallers(expected int, waiting func() int) {
-	const longestGap, longest = 100 * time.Microsecond, time.Millisecond // short beside a confirmed call
+	const longestGap, longest = 100 * time.Microsecond, time.Millisecond // short compared with a confirmed call
 	const mostYields = 10_000                                            // the clock of a test may stand still
 	began := time.Now()
 	for seen, lastArrival, yields := waiting(), began, 0; seen < expected && yields < mostYields; yields++ {

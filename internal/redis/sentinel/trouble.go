@@ -8,14 +8,20 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
 
-// maxLag is in seconds. A replica reports to its master once a second.
+// A server or Sentinel can answer normally and still be useless in a failover: a replica may be behind, keep
+// nothing on disk, or have a setting that keeps it from being promoted. These functions read the reports that
+// Inspect has collected, and return the first thing that is wrong with one instance, as a symptom. A symptom's text
+// continues a sentence about the instance, as in "its Redis is behind". The zero symptom means that all is well.
+
+// maxLag is how many seconds ago a healthy replica may last have reported to its master. It normally reports once a
+// second.
 const maxLag = 10
 
 func symptom(cause health.Cause, text string) health.Symptom {
 	return health.Symptom{Cause: cause, Text: text}
 }
 
-// wrongSetting is a symptom that one CONFIG SET ends.
+// wrongSetting returns a symptom that one CONFIG SET repairs.
 func wrongSetting(cause health.Cause, text, setting string) health.Symptom {
 	return health.Symptom{Cause: cause, Text: text, Advice: "change that setting", Command: health.SetCommand(setting)}
 }
@@ -35,10 +41,10 @@ func (in inspection) masterTrouble(addr string, confirmed bool) health.Symptom {
 	return health.Symptom{}
 }
 
-// fileTrouble finds a server whose confirmed writes would not outlast a power cut.
+// fileTrouble returns a symptom if a server's confirmed writes would not survive a power cut.
 func fileTrouble(info fields) health.Symptom {
 	switch {
-	case info["loading"] == "1": // a replica turns its file off while it loads a copy
+	case info["loading"] == "1": // a replica turns its append-only file off while it loads a copy
 		return symptom(health.Starting, "loads its data")
 	case info["aof_enabled"] == "0":
 		return wrongSetting(health.NotOnDisk, "keeps nothing on disk (appendonly is no)", "appendonly yes")
@@ -72,12 +78,16 @@ func replicaTrouble(own, master *serverReport, link fields, confirmed bool) heal
 		return symptom(health.Starting, "may not become the master yet (replica-priority is 0)")
 	case !confirmed, own.info["role"] == "master": // a failover has just chosen it
 		return health.Symptom{}
-	case priority != "100": // Sentinel compares priorities before offsets
+	// Sentinel compares priorities before offsets, so with another priority it could promote the replica that has
+	// less data.
+	case priority != "100":
 		return wrongSetting(health.Settings, "has replica-priority "+priority+" instead of 100", "replica-priority 100")
 	}
 	return fileTrouble(own.info)
 }
 
+// linkTrouble returns a symptom unless the replica follows the master and has caught up. link is what the master
+// says about this replica, or nil.
 func linkTrouble(own, master *serverReport, link fields) health.Symptom {
 	var info fields
 	if own != nil {
@@ -109,8 +119,9 @@ func isOlderSeries(version, other string) bool {
 	return cmp.Or(cmp.Compare(number(a[0]), number(b[0])), cmp.Compare(number(a[1]), number(b[1]))) < 0
 }
 
-// IsBlind reads a reply to SENTINEL MASTER. After its clock was set back, a Sentinel sends no ping
-// until the old time has come again, so it would miss the death of the master.
+// IsBlind reports whether a reply to SENTINEL MASTER shows that the Sentinel's clock was set back. Such a Sentinel
+// sends no ping until its clock has reached the old time again, so it would miss the death of the master. Its last
+// ping then seems to lie in the future, which shows as a negative age.
 func IsBlind(master map[string]string) bool {
 	const tolerance = 1000 // ms
 	return min(number(master["last-ok-ping-reply"]), number(master["info-refresh"])) < -tolerance

@@ -11,20 +11,27 @@ import (
 	"time"
 )
 
+// A client must notice a failover quickly, even while its connections to the old master still work. So a watch asks
+// each Sentinel every 500 ms, each in its own goroutine, and keeps their last answers. When most Sentinels name
+// another server, it cancels the context of the old master, which closes all connections to that server.
+//
+// All clients of a process that have the same address share one watch. It also lets a call ask the Sentinels at
+// once, to confirm a reply that only one replica has acknowledged (judge).
+
 const (
 	askEvery   = 500 * time.Millisecond
 	retryEvery = 200 * time.Millisecond // after a Sentinel has not answered
 )
 
-// watch is what a process knows of one set of Sentinels. Its goroutines run only while somebody
-// holds it, so they end when the last client is closed.
+// watch is what a process knows about one set of Sentinels. Its goroutines run only while a connection or a call
+// holds it (see hold), so they end when the last client is closed.
 type watch struct {
 	address Address
 	second  secondReplica
 
 	mu      sync.Mutex
 	holders int
-	handle  *Handle // of the newest holder, which says how to connect
+	handle  *Handle // the handle of the newest holder, which says how to connect
 	stop    context.CancelFunc
 	askNow  []chan struct{} // by Sentinel; one slot each
 	answers []answer        // by Sentinel
@@ -33,14 +40,14 @@ type watch struct {
 	peers   []string        // further Sentinels, from the last answer
 }
 
-// master is one server for as long as it is the master. Then its context ends.
+// master stands for one server during its time as the master. Its context ends when another server takes over.
 type master struct {
 	addr string
 	ctx  context.Context
 	end  context.CancelFunc
 }
 
-// hold starts the goroutines if necessary. release must follow.
+// hold keeps the watch running until the caller calls release. The first holder starts the goroutines.
 func (w *watch) hold(h *Handle) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -93,8 +100,9 @@ func (w *watch) poll(ctx context.Context, i int, askNow <-chan struct{}) {
 	}
 }
 
-// connect opens a link to a Sentinel and asks it. An address without confirmation may list only
-// some Sentinels. If none of them answers, a peer that they have named stands in.
+// connect opens a link to the Sentinel with the index i, and asks it. If replies are not confirmed, the address may
+// list only some of the Sentinels. So if none of the listed Sentinels answers, connect also tries one of the peers
+// that they have named earlier.
 func (w *watch) connect(ctx context.Context, i int) (l *link, a answer) {
 	w.mu.Lock()
 	h, addrs := w.handle, []string{w.address.Sentinels[i]}
@@ -141,7 +149,7 @@ func (w *watch) record(ctx context.Context, i int, a answer) {
 	w.changed = make(chan struct{})
 }
 
-// address may be called on nil.
+// address returns the master's address, or "" if m is nil.
 func (m *master) address() string {
 	if m == nil {
 		return ""
@@ -166,7 +174,8 @@ func (w *watch) await(ctx context.Context, done func() bool) {
 	}
 }
 
-// findMaster waits until a Sentinel has named the master, or all have failed. The caller holds w.
+// findMaster waits until a Sentinel has named the master, or until all Sentinels have failed. The caller must have
+// called hold.
 func (w *watch) findMaster(ctx context.Context) (m *master, err error) {
 	w.await(ctx, func() bool {
 		if w.master != nil {
@@ -179,7 +188,8 @@ func (w *watch) findMaster(ctx context.Context) (m *master, err error) {
 	return m, err
 }
 
-// whyNoMaster prefers what a Sentinel has replied, such as a refused login, to the silence of others.
+// whyNoMaster returns the error for a call that has found no master. It prefers an error that a Sentinel has
+// replied, such as a refused login, to the silence of other Sentinels. The caller holds w.mu.
 func (w *watch) whyNoMaster() error {
 	var reasons []string
 	for i, a := range w.answers {
@@ -202,8 +212,8 @@ func (w *watch) whyNoMaster() error {
 	return dialError(errors.New("no Sentinel answers: " + strings.Join(reasons, "; ")))
 }
 
-// judge asks all Sentinels about a reply of m that has just arrived. Concurrent calls share the
-// questions that were sent after their replies. The caller holds w.
+// judge asks all Sentinels whether a reply of m that has just arrived is safe: see verdictOf. Concurrent calls
+// share any question that was sent after their replies. The caller must have called hold.
 func (w *watch) judge(ctx context.Context, m *master) verdict {
 	replied, v := time.Now(), undecided
 	for _, askNow := range w.askNow {
@@ -222,7 +232,7 @@ func (w *watch) judge(ctx context.Context, m *master) verdict {
 	return v
 }
 
-// wouldConfirm reports that the last answers of the Sentinels would confirm a reply of m.
+// wouldConfirm reports whether the Sentinels' answers of the last second would confirm a reply of m.
 func (w *watch) wouldConfirm(m *master) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
