@@ -15,9 +15,14 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// prepareFlow makes the files that the step of job declares, and returns the variables of a job
-// in a flow. If a file is missing or incomplete the program must not start, since it would take
-// that for an empty list.
+// In a flow (a graph of steps), a job can read the results of earlier steps, and can add jobs to a step. An
+// external program cannot call Kelpie's Go functions for that, so it uses two files. Before the program starts, the
+// node writes the results of the earlier steps to $KELPIE_INPUTS. After the program has exited with 0, the node
+// reads the jobs to add from $KELPIE_ADD.
+
+// prepareFlow creates the files that the job's step needs, and returns the environment variables for a job in a
+// flow. After an error the program must not start, because it would mistake a missing or incomplete file for an
+// empty list.
 func (f *reportFiles) prepareFlow(ctx context.Context, job *queue.Info) (env []string, err error) {
 	if job.Flow == "" {
 		return nil, nil
@@ -47,9 +52,10 @@ func (f *reportFiles) prepareFlow(ctx context.Context, job *queue.Info) (env []s
 	return env, nil
 }
 
-// writeInputs writes one line for each input. Only one page of them is in memory.
+// writeInputs writes one line of JSON for each input of the job. It reads the inputs from Redis page by page, so
+// that only one page is in memory.
 func writeInputs(ctx context.Context, path string, job *queue.Info) (err error) {
-	var file *os.File // it stays open while Redis is read
+	var file *os.File // stays open while Redis is read
 	err = withFreeFiles(func() (err error) {
 		file, err = os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 		return err
@@ -59,7 +65,7 @@ func writeInputs(ctx context.Context, path string, job *queue.Info) (err error) 
 	}
 	defer func() { err = errors.Join(err, file.Close()) }()
 	w := bufio.NewWriter(file)
-	lines := json.NewEncoder(w) // it removes the line breaks of a result
+	lines := json.NewEncoder(w) // removes the line breaks within a result, so that each input is one line
 	lines.SetEscapeHTML(false)
 	for in, err := range flows.AllInputs(ctx, job, "") {
 		if err == nil {
@@ -72,7 +78,7 @@ func writeInputs(ctx context.Context, path string, job *queue.Info) (err error) 
 	return w.Flush()
 }
 
-// takeAdded adds the jobs that the program has written.
+// takeAdded reads the jobs that the program has written to $KELPIE_ADD, and adds them to the job's flow.
 func (f *reportFiles) takeAdded(job *queue.Info) error {
 	if f.add == "" {
 		return nil

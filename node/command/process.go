@@ -20,8 +20,15 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// outputWait bounds the wait for the end of the output once the whole group is
-// gone: only a process that has detached itself can hold it open.
+// Each attempt of a job runs its program as one process, which may start processes of its own (its children). The
+// node feeds the program the payload, collects its output, and turns its exit code into the outcome of the attempt.
+// If the job times out or is cancelled, the program and its children get SIGTERM, and SIGKILL after a grace period.
+//
+// Two things need care. A child must not keep working after its job has ended. And the kernel reuses the PID of a
+// process that has been reaped (waited for), so a late signal could hit an unrelated process.
+
+// outputWait limits the wait for the end of the output after the program and its children have ended. By then, only
+// a process that has detached itself (setsid) can still hold the pipe open.
 const outputWait = 250 * time.Millisecond
 
 // process is a running program. Two goroutines copy its input and output, and
@@ -32,7 +39,7 @@ type process struct {
 	in, out    *os.File // our ends of its standard input and output
 	output     excerpt
 	lines      lineWriter
-	redraws    joboutput.RedrawFilter   // passes the text on to output and lines
+	redraws    joboutput.RedrawFilter   // passes the text on to the fields output and lines
 	jobOutput  *joboutput.ProgramWriter // nil without Options.JobOutput
 	readErr    error                    // from reading out; nil after EOF
 	copying    sync.WaitGroup
@@ -44,18 +51,19 @@ type process struct {
 	mu        sync.Mutex
 	reaped    bool        // the PID may belong to another process by now
 	isOver    bool        // its children have ended or were killed, so no more signals are sent
-	signalled atomic.Bool // set before stop or Close sends a signal
+	signalled atomic.Bool // set before stop or Handler.Close sends a signal
 
 	unfinished     []string // the children that were still running when the wait for them ended
 	wasInterrupted bool     // a signal ended the wait for its children
 	neverRan       bool     // it ended between fork and exec
 }
 
-// execute runs the program until it exits. If ctx ended first, so that the program was stopped, cause is the
-// cause of ctx. err is set if the program could not be started.
+// execute runs the program until it exits. If ctx ends first, execute stops the program and returns the cause of
+// ctx. err is set if the program could not be started.
 //
-// For a moment after the fork, a child is still in the process group of the node. A signal for that
-// group, such as Ctrl-C, then kills it before the program has begun. Such a child is started again.
+// For a moment after the fork, the new process is still in the process group of the node. A signal for that group,
+// such as Ctrl-C, then kills the process before the program has begun. The program has done nothing in that case,
+// so execute starts it again.
 func (h *Handler) execute(ctx context.Context, job *queue.Job[[]byte], env []string, files *reportFiles) (p *process, cause, err error) {
 	start := func() (err error) {
 		if err = files.listen(); err == nil {
@@ -73,6 +81,8 @@ func (h *Handler) execute(ctx context.Context, job *queue.Job[[]byte], env []str
 	}
 }
 
+// gotSignalOfNode reports whether the process was killed between fork and exec by one of the signals that ask a
+// node to stop or reload.
 func (p *process) gotSignalOfNode() bool {
 	if !p.neverRan || p.cmd.ProcessState == nil {
 		return false
@@ -107,13 +117,13 @@ func (h *Handler) start(job *queue.Job[[]byte], env []string) (*process, error) 
 	started := make(chan error, 1)
 	go p.run(started)
 	err = <-started
-	_, _ = stdin.Close(), stdout.Close() // the program has its own
+	_, _ = stdin.Close(), stdout.Close() // the program has its own copies of these ends
 	if err != nil {
 		_, _ = in.Close(), out.Close()
 		return nil, err
 	}
 	p.copying.Go(func() {
-		_, _ = in.Write(job.In) // a program need not read it
+		_, _ = in.Write(job.In) // an error is fine, because a program need not read its payload
 		_ = in.Close()
 	})
 	p.copying.Go(func() {
@@ -123,9 +133,9 @@ func (h *Handler) start(job *queue.Job[[]byte], env []string) (*process, error) 
 	return p, nil
 }
 
-// run starts the program, waits for its exit and for its children, and kills those that remain.
-// It stays on one thread, because the kernel kills the program when the thread that
-// started it exits.
+// run starts the program, waits for it and its children to end, and kills the children that remain. It stays on one
+// thread, because Linux kills the program when the thread that started it exits. The tether makes Linux kill the
+// program's whole process group if the node dies (see tether_linux.go).
 func (p *process) run(started chan<- error) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
@@ -146,8 +156,9 @@ func (p *process) run(started chan<- error) {
 
 	p.reap()
 	childrenHaveEnded := p.mayHaveSucceeded() && p.awaitChildren()
-	// The children get the grace period too. A shell exits at once on SIGTERM, while its
-	// child may still clean up. That child keeps the output open.
+	// When the program is being stopped, its children get the grace period too. A shell exits at once on SIGTERM,
+	// while its child may still be cleaning up. Such a child keeps the output open, so wait for the end of the
+	// output.
 	if p.stopping.Load() && !childrenHaveEnded {
 		select {
 		case <-p.outputDone:
@@ -162,8 +173,8 @@ func (p *process) run(started chan<- error) {
 	}
 }
 
-// reap waits for the program's exit. Where the system allows it, the PID is released under the lock, so that
-// signal cannot hit a process that has got the same PID.
+// reap waits for the program's exit. On Linux it first waits without releasing the PID, and then releases the PID
+// while it holds the lock. So the method signal cannot hit another process that has received the same PID.
 func (p *process) reap() {
 	isZombie := awaitExit(p.cmd.Process.Pid)
 	if isZombie {
@@ -191,8 +202,8 @@ func (p *process) signal(s syscall.Signal) {
 
 var errClosed = errors.New("the handler was closed")
 
-// await waits for the program and its children. If ctx ends first, it stops them and
-// returns the cause.
+// await waits until the program and its children have ended, and collects the rest of their output. If ctx ends
+// first, await stops them and returns the cause of ctx.
 func (p *process) await(ctx context.Context, grace time.Duration) (cause error) {
 	select {
 	case <-p.ended:
@@ -227,7 +238,7 @@ func discardRest(out *os.File) {
 	_ = out.Close()
 }
 
-// stop asks the group to end, and kills it after grace.
+// stop sends SIGTERM to the program and its children, and SIGKILL if they have not ended after grace.
 func (p *process) stop(grace time.Duration) {
 	p.stopping.Store(true)
 	p.signal(syscall.SIGTERM)
@@ -240,16 +251,19 @@ func (p *process) stop(grace time.Duration) {
 	}
 }
 
-// children are the processes that this package started and still waits for.
+// children is the registry of the programs that this package has started and still waits for. They are the child
+// processes of the node.
 type children struct {
 	mu   sync.Mutex
 	pids map[int]*process
 }
 
-// known lets Reap distinguish our children from orphans. It is global, as child processes are.
+// known lets Reap tell the programs of jobs from orphaned processes. It is global, because child processes belong
+// to the node's whole process and not to one Handler.
 var known = &children{pids: map[int]*process{}}
 
-// start holds the lock, so that a child is registered before Reap can see it exit.
+// start starts the program and registers it. It holds the lock throughout, so that Reap cannot mistake a program
+// that exits at once for an orphan.
 func (c *children) start(p *process) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -280,7 +294,7 @@ func (c *children) has(pid int) bool {
 	return c.pids[pid] != nil
 }
 
-// kill ends the programs of h with all of their groups.
+// kill sends SIGKILL to all running programs of h and to their children.
 func (c *children) kill(h *Handler) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -293,7 +307,8 @@ func (c *children) kill(h *Handler) {
 
 const exitDataErr = 65 // EX_DATAERR of sysexits.h
 
-// outcome returns the result of the attempt. cause is the result of await.
+// outcome returns nil if the attempt has succeeded, and otherwise its error. cause is the result of await. A
+// program that was stopped has failed even if it exited with 0. Exit code 65 makes the job dead without a retry.
 func (p *process) outcome(cause error) error {
 	state := p.cmd.ProcessState
 	if cause == nil && state.Success() {
@@ -318,8 +333,8 @@ func (p *process) outputSuffix() string {
 	return ""
 }
 
-// exitError is the failure of a program that ended without a signal from this package. By the
-// exit that it wraps, a node that stops sees whether its own SIGTERM has reached the program too.
+// exitError is the failure of a program that this package has not signalled. It wraps an exec.ExitError, so that a
+// stopping node can see whether the SIGTERM that it received has reached the program too.
 type exitError struct {
 	text string
 	exit *exec.ExitError

@@ -13,13 +13,22 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// attributes make a child the leader of its own session, killed when its node
-// dies. That covers the moment between the start and tether.attach.
+// Running the programs of jobs safely needs a few things that only Linux offers: killing a program when its node
+// dies, waiting for an exit without releasing the PID, and finding a program's children in /proc. process_other.go
+// has the substitutes for other systems.
+//
+// A node that is process 1 of a container also inherits all orphaned processes. They would stay as zombies forever,
+// so Reap waits for them.
+
+// attributes makes a program the leader of its own session, and tells the kernel to kill the program when the node
+// dies. That covers the moment between the start and tether.attach, from which on the kernel kills the program's
+// whole process group.
 func attributes() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL}
 }
 
-// awaitExit waits for the end of a child and leaves it unreaped.
+// awaitExit waits until the child pid has exited, and reports whether the wait succeeded. It does not reap the
+// child, so no other process can get the PID yet.
 func awaitExit(pid int) bool {
 	for {
 		if err := unix.Waitid(unix.P_PID, pid, nil, unix.WEXITED|unix.WNOWAIT, nil); !errors.Is(err, unix.EINTR) {
@@ -28,15 +37,16 @@ func awaitExit(pid int) bool {
 	}
 }
 
-// endedBeforeExec reports that a child, which has ended and is not reaped yet, never became the program.
+// endedBeforeExec reports whether a child died between fork and exec, so that its program never ran. The child must
+// not have been reaped yet.
 func endedBeforeExec(pid int) bool {
 	const forkNoExec = 0x40 // PF_FORKNOEXEC of the kernel
 	p, found := readProcess(pid)
 	return found && p.isZombie && p.parent == os.Getpid() && p.flags&forkNoExec != 0
 }
 
-// reapEvery is the interval of Reap. An orphan stays a zombie at least this long, so
-// other code that waits for its own child gets there first.
+// reapEvery is the interval between two rounds of Reap. Reap takes only zombies that it has seen in two rounds, so
+// that other code in this process has time to wait for its own children.
 const reapEvery = time.Second
 
 // Reap reaps the orphaned processes that process 1 of a container inherits, until ctx
@@ -82,8 +92,8 @@ func zombies() map[int]bool {
 	return found
 }
 
-// membersOf lists the processes in the session of a program. It runs after each job, so it asks for the session
-// of each process with one cheap system call, and reads the files of the members only.
+// membersOf lists the processes in the session of a program. It runs after each job, so it must be cheap: it finds
+// the session of each process with one system call, and reads the files in /proc only for the members.
 func membersOf(program int) (members []member) {
 	for _, pid := range allPIDs() {
 		if session, err := unix.Getsid(pid); err != nil || session != program {
@@ -110,7 +120,7 @@ func allPIDs() (pids []int) {
 	defer proc.Close()
 	names, _ := proc.Readdirnames(0)
 	for _, name := range names {
-		if name[0] > '9' { // the failure of Atoi would allocate
+		if name[0] > '9' { // not a PID; skip it here, because a failing Atoi would allocate
 			continue
 		}
 		if pid, err := strconv.Atoi(name); err == nil {
@@ -122,7 +132,8 @@ func allPIDs() (pids []int) {
 
 func readProcess(pid int) (p processInfo, found bool) {
 	stat, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
-	// "pid (name) state parent group session tty tpgid flags ...", and the name may hold anything
+	// The format is "pid (name) state parent group session tty tpgid flags ...". The name can contain spaces and
+	// parentheses, so search for the last parenthesis.
 	nameEnd := bytes.LastIndexByte(stat, ')')
 	fields := bytes.Fields(stat[nameEnd+1:])
 	if err != nil || len(fields) < 7 {

@@ -16,23 +16,30 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// reportFiles are the files for the result and the progress of one program. The progress file is
-// a named pipe, so it never grows, and a program may open it again for each line.
+// An external program cannot call Go functions to report its progress or to set its result. So each attempt gets a
+// temporary folder, and the program writes to files in it. $KELPIE_PROGRESS takes lines of JSON such as
+// {"percent":40,"text":"page 4"}, which the node reads while the program runs. $KELPIE_RESULT takes the job's
+// result, which the node reads after the program has exited with 0.
+//
+// The lines "save" and "wait" arrive through $KELPIE_PROGRESS too. saved.go acts on them.
+
+// reportFiles are the files through which one program reports to the node. The progress file is a named pipe, so it
+// never grows. The node keeps the pipe open, so the program may open and close it for each line.
 type reportFiles struct {
 	result, progress string // paths
-	add              string // path, if the step of a flow declares it
+	add              string // the path of $KELPIE_ADD, if the job's step may add jobs to its flow
 	dir              string
 	saves            *saver
 	pipe             *os.File // open from listen until finish
-	lastLine         string   // finish writes it, to end the reader after all lines of the program
+	lastLine         string   // a random line that finish writes after all lines of the program, to end the reader
 	done             chan struct{}
 }
 
-// noReportFiles drops what a program reports.
+// noReportFiles is used if the temporary folder cannot be created. The program's reports then go to /dev/null.
 var noReportFiles = &reportFiles{result: os.DevNull, progress: os.DevNull}
 
-// makeReportFiles makes the folder and the pipe, which needs no file descriptor. With an error it
-// returns noReportFiles.
+// makeReportFiles creates the folder and the named pipe. It does not open the pipe, so it takes no file descriptor.
+// After an error it returns noReportFiles.
 func makeReportFiles(saves *saver) (*reportFiles, error) {
 	temp, err := filepath.Abs(os.TempDir()) // the program may have another working directory
 	if err != nil {
@@ -49,7 +56,8 @@ func makeReportFiles(saves *saver) (*reportFiles, error) {
 	return f, nil
 }
 
-// listen opens the pipe, unless it is open already, and passes its lines on until finish.
+// listen opens the pipe, unless it is open already, and starts the goroutine that reads its lines until finish is
+// called.
 func (f *reportFiles) listen() (err error) {
 	if f == noReportFiles || f.pipe != nil {
 		return nil
@@ -60,18 +68,21 @@ func (f *reportFiles) listen() (err error) {
 	return err
 }
 
-// maxProgressLine is how many bytes of a line are read.
+// maxProgressLine is the size in bytes of the longest line that counts as a report.
 const maxProgressLine = 16 << 10
 
-// endMark follows the last byte of the program. A line that ends with it had no newline.
+// endMark is written to the pipe after the program's last byte. If a line ends with endMark, the program did not
+// finish that line with a newline.
 const endMark = "\x00"
 
+// readProgress acts on each line in the pipe, until it reads f.lastLine.
 func (f *reportFiles) readProgress(saves *saver) {
 	defer close(f.done)
 	defer saves.flush()
 	var current queue.JobProgress
 	for r := bufio.NewReaderSize(f.pipe, maxProgressLine+len("\r\n")); ; {
-		if next, _ := r.Peek(r.Buffered()); bytes.IndexByte(next, '\n') < 0 { // the read may block
+		// the next read may block, so save the pending value first
+		if next, _ := r.Peek(r.Buffered()); bytes.IndexByte(next, '\n') < 0 {
 			saves.flush()
 		}
 		line, more, err := r.ReadLine()
@@ -87,7 +98,7 @@ func (f *reportFiles) readProgress(saves *saver) {
 			}
 		case len(line) > 0:
 			err := report(saves, &current, line)
-			if cutOff { // the program may have been killed in the middle of it
+			if cutOff { // the program may have been killed in the middle of this line
 				saves.cutOff = err
 			} else if err != nil {
 				saves.fail(err)
@@ -108,8 +119,9 @@ func readRest(r *bufio.Reader, start []byte, more bool) []byte {
 	return line
 }
 
-// report passes one line on. A line that is no report goes to the job's log as it is, where its
-// author finds it. The error says that it is a broken line "save".
+// report applies one line to the job: its progress, its log message, or its "save" or "wait". Any other line goes
+// to the job's log unchanged, so that the program's author can find the mistake. report returns an error only for a
+// "save" line that is not valid JSON.
 func report(saves *saver, current *queue.JobProgress, line []byte) error {
 	var r struct {
 		Percent   *float64
@@ -144,7 +156,7 @@ func (f *reportFiles) takeResult(job *queue.Info) error {
 	if !job.KeepsResult() {
 		return nil
 	}
-	if f == noReportFiles { // the job has only a retention: Run does not start the program of an awaited job
+	if f == noReportFiles { // no caller awaits this result, because Run would not have started the program then
 		job.Log("no result: $KELPIE_RESULT was /dev/null; set TMPDIR of the node to a writable folder")
 		return nil
 	}
@@ -155,7 +167,8 @@ func (f *reportFiles) takeResult(job *queue.Info) error {
 	return job.Result(result)
 }
 
-// readResult reads at most one byte more than is allowed.
+// readResult reads the result file. It stops one byte after the limit for results, which is enough to tell that the
+// result is too large.
 func readResult(path string) ([]byte, error) {
 	file, err := openRegular(path)
 	if err != nil {
@@ -165,7 +178,8 @@ func readResult(path string) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(file, queue.MaxResult+1))
 }
 
-// openRegular opens a file of the program. It refuses a pipe or a device, where a read could block.
+// openRegular opens a file that the program has written. It refuses a pipe or a device, because a read from them
+// could block.
 func openRegular(path string) (*os.File, error) {
 	file, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {
@@ -177,14 +191,16 @@ func openRegular(path string) (*os.File, error) {
 	return file, nil
 }
 
-// finish returns when all lines of the program are passed on.
+// finish waits until all lines of the program have been handled, and closes the pipe.
 func (f *reportFiles) finish() {
 	if f.pipe == nil {
 		return
 	}
-	if file, err := openRegular(f.progress); err == nil { // the program has replaced the pipe, as mv does
+	// the program has replaced the pipe by a regular file, as mv does
+	if file, err := openRegular(f.progress); err == nil {
 		if info, err := file.Stat(); err == nil {
-			_, _ = io.CopyN(f.pipe, file, info.Size()) // a process that left the group may write for ever
+			// only the present size, because a detached process may write forever
+			_, _ = io.CopyN(f.pipe, file, info.Size())
 		}
 		_ = file.Close()
 	}
@@ -201,7 +217,8 @@ func (f *reportFiles) close() {
 		return
 	}
 	f.finish()
-	// RemoveAll needs file descriptors unless the folder is empty, and the node may have none left.
+	// Remove the known files first. RemoveAll needs file descriptors unless the folder is empty, and the node may
+	// have none left.
 	for _, name := range []string{"progress", "saved", "result", "inputs", "add", "redis"} {
 		_ = os.Remove(f.dir + "/" + name)
 	}

@@ -11,6 +11,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
+// If OpenTelemetry tracing is on, each run of an external program gets a span within the trace of its job. The span
+// shows which program ran, how long it took and how it exited. The program receives the span in TRACEPARENT, so
+// that its own spans appear below it.
+
 // startSpan starts the span of a program. The span is nil if traces are off.
 func (h *Handler) startSpan(ctx context.Context) (context.Context, trace.Span) {
 	if !tracing.On() {

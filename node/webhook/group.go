@@ -13,7 +13,12 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/weburl"
 )
 
-// Lengths of a hold.
+// A receiver that answers 429 (Too Many Requests) wants fewer requests in general, so delaying only the one webhook
+// would not help. The handler therefore holds (pauses) the job's whole group, which is the set of jobs in the queue
+// that share a key. For example, after a 429 with "Retry-After: 30", the group is paused for 30 s. A producer can
+// group its webhooks by receiver with Request.HostGroup.
+
+// A 429 without Retry-After holds a group for defaultHold. No hold is longer than maxHold.
 const (
 	defaultHold = 5 * time.Second
 	maxHold     = time.Hour
@@ -25,7 +30,7 @@ const (
 // the job gets this group.
 func (r Request) HostGroup() string { return weburl.Group(r.URL) }
 
-// hold returns for how long the answer asks for no more requests, or 0.
+// hold returns how long the receiver wants no more requests, or 0 if the answer asks for no pause.
 func (a answer) hold() time.Duration {
 	wait, asked := retryAfter(a.header, a.at, maxHold)
 	switch {
@@ -37,8 +42,9 @@ func (a answer) hold() time.Duration {
 	return 0
 }
 
-// mayHold reports whether the receiver at u may hold a group. Many customers can share a host, so
-// the group of a host needs Options.Hold.
+// mayHold reports whether an answer from the receiver at u may pause the group. A "host:" group is paused only if
+// Options.Hold names the host, because many customers can share a host, and the rate limit of one customer would
+// then stop all of them.
 func (h *Handler) mayHold(group string, u *url.URL) bool {
 	host := weburl.PlainHost(u.Hostname())
 	return !strings.HasPrefix(group, weburl.GroupPrefix) ||
@@ -47,7 +53,7 @@ func (h *Handler) mayHold(group string, u *url.URL) bool {
 
 var hostName = regexp.MustCompile(`^[a-z0-9_-]+(\.[a-z0-9_-]+)*$`)
 
-// isHost reports whether text is a name or an address, without a port.
+// isHost reports whether text is a host name or an IP address, without a port.
 func isHost(text string) bool {
 	_, _, noPort := net.SplitHostPort(text)
 	_, noAddress := netip.ParseAddr(weburl.PlainHost(text))

@@ -16,6 +16,15 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/weburl"
 )
 
+// The URL of a webhook often comes from a customer, so the node must protect itself from it in two ways.
+//
+// The URL could point into the node's own network, for example at Redis or at a cloud's metadata service. That
+// attack is called server-side request forgery (SSRF). The type guard prevents it by connecting only to addresses
+// that are public or explicitly allowed.
+//
+// The receiver could also answer so slowly that its deliveries occupy all of the node's workers. The type hosts
+// prevents that by limiting the concurrent deliveries to each host.
+
 // special lists the networks that are not public, from the IANA registries and the
 // conventions of cloud providers. In IPv6 only 2000::/3 is public, except for the
 // parts of it that are listed here.
@@ -65,10 +74,10 @@ type guard struct {
 	connect func(d *net.Dialer, ctx context.Context, network, address string) (net.Conn, error)
 }
 
-// forbiddenError says that every address of a host was refused.
+// forbiddenError means that the guard refused every address of a host.
 type forbiddenError struct {
 	host string
-	addr netip.Addr // the first of them
+	addr netip.Addr // the first address that was refused
 	is   string
 }
 
@@ -79,8 +88,9 @@ func (e *forbiddenError) Error() string {
 	return fmt.Sprintf("host %q has the address %s, which is %s, and its network is not allowed", weburl.Clip(e.host, 100), e.addr, e.is)
 }
 
-// judge returns why addr is forbidden, or "" if it is allowed. For a NAT64 address it
-// checks the IPv4 address in the last four bytes, which IPv6-only hosts reach that way.
+// judge returns why addr is forbidden, such as "loopback", or "" if it is allowed. A machine with only IPv6 reaches
+// IPv4 hosts through NAT64 addresses, which end in the four bytes of the IPv4 address. For such an address, judge
+// checks that IPv4 address.
 func (g *guard) judge(addr netip.Addr) string {
 	whole := addr.Unmap().WithZone("")
 	addr = whole
@@ -104,8 +114,9 @@ func (g *guard) judge(addr netip.Addr) string {
 	return ""
 }
 
-// dial is http.Transport's DialContext. It checks in ControlContext, which sees the
-// address that the socket connects to, so no second DNS lookup can change it.
+// dial is the DialContext of the http.Transport. It checks each address in the dialer's ControlContext, which sees
+// the address that the socket really connects to. So an attacker gains nothing by changing the DNS answer between a
+// check and the connect.
 func (g *guard) dial(ctx context.Context, network, hostport string) (net.Conn, error) {
 	host, _, err := net.SplitHostPort(hostport)
 	if err != nil {
@@ -114,12 +125,13 @@ func (g *guard) dial(ctx context.Context, network, hostport string) (net.Conn, e
 	if strings.EqualFold(host, "localhost.") { // some resolvers do not know this spelling
 		hostport = strings.Replace(hostport, host, "localhost", 1)
 	}
-	if addr, err := netip.ParseAddr(host); err == nil { // also where this machine could not even open a socket for it
+	// check an IP address at once, because this machine may be unable to open a socket for it
+	if addr, err := netip.ParseAddr(host); err == nil {
 		if is := g.judge(addr); is != "" {
 			return nil, &forbiddenError{host: host, addr: addr, is: is}
 		}
 	}
-	var mu sync.Mutex // a dual-stack dial asks from two goroutines
+	var mu sync.Mutex // a dial over both IPv4 and IPv6 calls ControlContext from two goroutines
 	var first *forbiddenError
 	passed := 0
 	dialer := g.dialer
@@ -151,7 +163,8 @@ func (g *guard) dial(ctx context.Context, network, hostport string) (net.Conn, e
 	switch {
 	case first != nil && passed == 0:
 		return nil, first
-	case errors.As(err, &refused): // but another address was tried too, and may answer next time
+	// an allowed address was tried too and may answer next time, so the job must be retried
+	case errors.As(err, &refused):
 		return nil, fmt.Errorf("%s does not answer at the addresses that are allowed", weburl.Clip(hostport, 100))
 	}
 	return nil, err
@@ -161,20 +174,22 @@ func (g *guard) dial(ctx context.Context, network, hostport string) (net.Conn, e
 const (
 	shortestWait = time.Second
 	longestWait  = 30 * time.Second
-	forgetAfter  = 10 * time.Minute // without a delivery a slow host starts anew
+	forgetAfter  = 10 * time.Minute // a slow host without a delivery for this long may get its full limit back
 )
 
 // result classifies a delivery for the concurrency limit of its host.
 type result int
 
 const (
-	inconclusive result = iota // refused, reset, or cut short by ourselves
+	inconclusive result = iota // the connection was refused or reset, or the node ended the delivery
 	answered                   // with whatever status
 	timedOut
 )
 
-// hosts limits concurrent deliveries per host, and lowers the limit after time-outs.
-// It keeps no state for hosts that are idle and healthy.
+// hosts limits the concurrent deliveries to each host, and lowers the limit after timeouts. Suppose that a host has
+// the default limit of 64, and 64 deliveries to it hang. The first timeout lowers the limit to 32, the second to
+// 16, and so on down to 1. Each answer raises the limit by one again. No state is kept for a host that is idle and
+// has its full limit.
 type hosts struct {
 	max int // limit of a healthy host
 
@@ -192,7 +207,8 @@ type host struct {
 
 func newHosts(max int) *hosts { return &hosts{max: max, known: map[string]*host{}, sweepAt: 1000} }
 
-// enter takes a slot at the host, or returns how long to wait. leave releases the slot.
+// enter takes a slot for one delivery to the host, which the caller must release with leave. If the host is at its
+// limit, ok is false, and the job should be postponed by wait.
 func (hs *hosts) enter(name string, now time.Time) (wait time.Duration, ok bool) {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
@@ -230,7 +246,8 @@ func (hs *hosts) leave(name string, r result, now time.Time) {
 	}
 }
 
-// sweep drops hosts that were slow once and are not used any more.
+// sweep forgets the hosts that have a lowered limit and have been unused for forgetAfter. It does so only when the
+// map has grown to sweepAt entries.
 func (hs *hosts) sweep(now time.Time) {
 	if len(hs.known) < hs.sweepAt {
 		return
@@ -239,8 +256,9 @@ func (hs *hosts) sweep(now time.Time) {
 	hs.sweepAt = 2*len(hs.known) + 1000
 }
 
-// postponeDelay grows with the number of postponed deliveries, so that a backlog for
-// one host costs the node few claims. Half of the delay is jitter.
+// postponeDelay returns how long a delivery waits because its host is at its limit: at most 1 s at first, and at
+// most 30 s with a large backlog. The delay grows so that the node does not keep claiming jobs only to postpone
+// them again. Half of the delay is random.
 func postponeDelay(backlog, limit int) time.Duration {
 	wait := min(shortestWait*time.Duration(1+backlog/limit), longestWait)
 	return wait/2 + rand.N(wait/2+1)

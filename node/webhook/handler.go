@@ -119,13 +119,13 @@ import (
 )
 
 const (
-	// idleTimeout is below the 5 s after which common servers close idle connections.
-	// A request on a connection that is being closed must be sent again.
+	// idleTimeout is how long an idle connection is kept. It is below the 5 s after which common servers close idle
+	// connections, because a request on a connection that is just being closed must be sent again.
 	idleTimeout = 4 * time.Second
 	// bodyTimeout bounds the wait for an answer's body once its status is known.
 	bodyTimeout = 2 * time.Second
-	// slowAfter is how long a delivery must have held its slot for its time-out to
-	// count against the host.
+	// slowAfter is how long a delivery must have run before its timeout lowers the concurrency limit of its host.
+	// So a job with a very short timeout does not make a host count as slow.
 	slowAfter = time.Second
 )
 
@@ -175,7 +175,7 @@ func New(o Options) (*Handler, error) {
 			MaxIdleConns:           256,
 			MaxIdleConnsPerHost:    o.PerHost,
 			IdleConnTimeout:        idleTimeout,
-			DisableCompression:     true, // an answer is kept, not unpacked
+			DisableCompression:     true, // never unpack an answer, because a small body can unpack to a huge one
 			Protocols:              &http1,
 		},
 		hosts:         newHosts(o.PerHost),
@@ -219,7 +219,8 @@ func (h *Handler) attempt(ctx context.Context, job *queue.Info, r Request) verdi
 		return verdict{fate: postponed, wait: wait}
 	}
 	speed := inconclusive
-	defer func() { h.hosts.leave(p.host, speed, time.Now()) }() // deferred: a panic must not keep the place
+	// deferred, so that a panic also releases the host's slot
+	defer func() { h.hosts.leave(p.host, speed, time.Now()) }()
 	if err := p.addInputs(ctx, job, r); err != nil {
 		return verdict{fate: decided, err: err}
 	}
@@ -233,7 +234,8 @@ func (h *Handler) attempt(ctx context.Context, job *queue.Info, r Request) verdi
 		return got.verdict(h.maxRetryAfter)
 	}
 	v := h.unanswered(ctx, job.ID, p, err)
-	slow := v.fate == again && isTimeout(err) || errors.Is(v.err, queue.ErrTimeout) // the request's time is up, or the job's
+	// the timeout of the request or of the job
+	slow := v.fate == again && isTimeout(err) || errors.Is(v.err, queue.ErrTimeout)
 	if slow && time.Since(begun) >= h.slowAfter {
 		speed = timedOut
 	}
@@ -253,8 +255,8 @@ func (h *Handler) unanswered(ctx context.Context, id string, p plan, err error) 
 	return verdict{fate: again, err: err}
 }
 
-// send makes the request and reads its answer. It goes straight to the transport:
-// there is no client that could follow a redirect or keep a cookie.
+// send makes the request and reads its answer. It calls the transport directly, because an http.Client could follow
+// a redirect or keep a cookie.
 func (h *Handler) send(ctx context.Context, job *queue.Info, p plan) (answer, error) {
 	ctx, cancel := context.WithTimeout(ctx, p.timeout)
 	defer cancel()
@@ -277,7 +279,7 @@ func (h *Handler) send(ctx context.Context, job *queue.Info, p plan) (answer, er
 	defer resp.Body.Close()
 	got := answer{status: resp.StatusCode, header: resp.Header, at: h.now(job)}
 	if got.status == http.StatusSwitchingProtocols {
-		return got, nil // its body is the bare connection: nothing but Close ends a read of it
+		return got, nil // the body of a 101 is the bare connection, and no timeout would end a read from it
 	}
 	if got.status/100 == 2 && needsAnswer(job, resp) {
 		if got.bad, err = takeAnswer(job, resp); err != nil {
@@ -295,8 +297,9 @@ func (h *Handler) send(ctx context.Context, job *queue.Info, p plan) (answer, er
 	return got, nil
 }
 
-// transportFor gives a job with one attempt a new connection. After a break of a used connection
-// the transport repeats the request, although the receiver may have handled it.
+// transportFor returns the transport for a job. A job with one attempt must never be sent twice, so it gets a new
+// connection. If a reused connection breaks, Go's transport repeats the request, although the receiver may have
+// handled it.
 func (h *Handler) transportFor(job *queue.Info) *http.Transport {
 	if job.MaxAttempts != 1 {
 		return h.transport
@@ -306,7 +309,7 @@ func (h *Handler) transportFor(job *queue.Info) *http.Transport {
 	return single
 }
 
-// sign sets the headers that are made anew for each attempt.
+// sign sets the headers of a request, and adds the job's ID, the time of this attempt and the signatures.
 func (h *Handler) sign(req *http.Request, job *queue.Info, p plan) {
 	req.Header = p.header
 	if _, chosen := req.Header["User-Agent"]; !chosen {
@@ -387,7 +390,7 @@ func (o *Options) setDefaults() {
 	o.PerHost = cmp.Or(o.PerHost, 64)
 }
 
-// check returns every rule that o breaks.
+// check returns an error that lists every invalid option, or nil.
 func (o *Options) check() error {
 	var faults []error
 	rule := func(holds bool, format string, value any) {
@@ -410,8 +413,8 @@ func (o *Options) check() error {
 	return errors.Join(faults...)
 }
 
-// allowed returns the networks as they are compared: IPv4 ones written as IPv6
-// become IPv4.
+// allowed returns Options.Allow in the form in which the guard compares addresses. An IPv4 network that is written
+// as IPv6 (::ffff:10.0.0.0/104) becomes IPv4 (10.0.0.0/8).
 func (o *Options) allowed() []netip.Prefix {
 	networks := make([]netip.Prefix, 0, len(o.Allow))
 	for _, n := range o.Allow {

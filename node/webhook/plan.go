@@ -23,6 +23,13 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/weburl"
 )
 
+// The payload of a webhook job can come from any producer, so it is validated before anything is sent. The result
+// is a plan: the method, URL, headers, body and timeout of one HTTP request. Request.Check makes the same checks,
+// so that a producer learns of a mistake when it enqueues the job.
+//
+// The second half of the file signs requests as the specification Standard Webhooks says. With a shared secret, the
+// receiver can then verify who sent a request and that nobody has changed it.
+
 // Limits of the headers in a payload.
 const (
 	maxHeaders     = 100
@@ -31,8 +38,9 @@ const (
 
 var methods = []string{"DELETE", "GET", "HEAD", "OPTIONS", "PATCH", "POST", "PUT"}
 
-// ownHeaders are headers that a payload must not set: connection headers, which could
-// smuggle or misroute a request, and the headers that a receiver trusts.
+// ownHeaders lists the headers that a payload must not set, with the reason for the error message. Those without a
+// reason control the connection, and could smuggle or misroute a request. The receiver trusts the others, so only
+// Kelpie may set them.
 var ownHeaders = map[string]string{
 	"Connection": "", "Content-Length": "", "Expect": "", "Http2-Settings": "", "Keep-Alive": "",
 	"Proxy-Authenticate": "", "Proxy-Authorization": "", "Proxy-Connection": "", "Te": "", "Trailer": "",
@@ -80,7 +88,8 @@ func (r Request) plan() (p plan, err error) {
 	return p, nil
 }
 
-// content returns the one body and its default type; none for an empty body.
+// content returns the request's body and its default Content-Type. Both are empty if the request has no body. It
+// fails if more than one of the three body fields is set.
 func (r Request) content() (body []byte, contentType string, err error) {
 	set := 0
 	if len(r.Body) > 0 {
@@ -143,15 +152,15 @@ func parseHeaders(headers map[string]string) (http.Header, error) {
 
 func isControl(r rune) bool { return r < ' ' && r != '\t' || r == 0x7F }
 
-// The headers that each delivery carries; the last one only with secrets.
+// These headers are sent with each delivery. The signature is sent only if a secret applies to the receiver.
 const (
 	headerID   = "Webhook-Id"
 	headerTime = "Webhook-Timestamp"
 	headerSig  = "Webhook-Signature"
 )
 
-// signer holds the keys of each receiver, by its host, in the order in which their
-// signatures are sent. The keys under "" sign for receivers that have no keys of their own.
+// signer maps the host of a receiver to its signing keys, in the order in which the signatures are sent. The keys
+// under "" are used for all receivers that have no keys of their own.
 type signer map[string][][]byte
 
 // newSigner reads secrets of the form [HOST=]whsec_<base64 of 24 to 64 bytes>. Its
@@ -171,7 +180,7 @@ func newSigner(secrets []string) (signer, error) {
 }
 
 func parseSecret(secret string) (host string, key []byte, err error) {
-	if !strings.HasPrefix(secret, "whsec_") { // base64 may end in "=", too
+	if !strings.HasPrefix(secret, "whsec_") { // look for HOST= only then, because base64 can end in "=" too
 		name, rest, found := strings.Cut(secret, "=")
 		if host = weburl.PlainHost(name); found && (host == "" || strings.ContainsAny(name, "/@")) {
 			return "", nil, errors.New(`the text before "=" must be the host of a receiver, such as shop.example`)
@@ -193,7 +202,7 @@ func (s signer) keys(host string) [][]byte {
 	return s[""]
 }
 
-// sign returns the value of Webhook-Signature for a host, "" without keys.
+// sign returns the value of the header Webhook-Signature for a host, or "" if no key applies to the host.
 func (s signer) sign(host, id string, at time.Time, body []byte) string {
 	keys := s.keys(host)
 	signatures := make([]string, len(keys))
@@ -206,7 +215,8 @@ func (s signer) sign(host, id string, at time.Time, body []byte) string {
 	return strings.Join(signatures, " ")
 }
 
-// check refuses an id that could be read as another id with a time stamp.
+// check refuses a job ID with a full stop if the request would be signed. The signed text is id.timestamp.body, so
+// one signature would then also be valid for another ID and timestamp.
 func (s signer) check(host, id string) error {
 	if strings.Contains(id, ".") && len(s.keys(host)) > 0 {
 		return errors.New("the job's id contains a full stop, which a signed webhook must not have")

@@ -27,18 +27,26 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// After a webhook has been sent, the receiver's answer decides what happens to the job. For example, 200 completes
+// the job, 410 makes it dead, and 503 leads to another attempt after a wait. That decision is called a verdict
+// here.
+//
+// If the delivery has failed, the job's error must tell a person why. It quotes the beginning of the answer, or
+// names the phase in which the request got stuck, such as "negotiating TLS". The receiver is not trusted, so its
+// text is limited in size and cleaned of control characters.
+
 // answer is an HTTP response.
 type answer struct {
 	status  int
 	header  http.Header
 	at      time.Time // by Redis's clock
 	excerpt string    // the beginning of the body, printable
-	bad     error     // why its result or its added jobs are refused
+	bad     error     // why the body cannot be used as the job's result or as jobs to add to its flow
 }
 
-// verdict turns the answer into the result of the attempt. A status is final only if
-// neither time nor a new version of the receiver can change it. Undefined codes count
-// as 500, as the HTTP specification asks.
+// verdict turns the answer into the result of the attempt. A status makes the job dead only if neither time nor a
+// new version of the receiver can change it, so even a 404 is retried. Undefined codes count as 500, as the HTTP
+// specification asks.
 func (a answer) verdict(maxRetryAfter time.Duration) verdict {
 	switch {
 	case a.bad != nil:
@@ -49,7 +57,8 @@ func (a answer) verdict(maxRetryAfter time.Duration) verdict {
 		return verdict{fate: discarded, err: a.failure(a.redirect())}
 	case a.status == http.StatusGone:
 		return verdict{fate: discarded, err: a.failure("the receiver wants no more webhooks")}
-	case a.status == http.StatusRequestEntityTooLarge, a.status == http.StatusUnprocessableEntity: // of a body that never changes
+	// a retry would send the same body
+	case a.status == http.StatusRequestEntityTooLarge, a.status == http.StatusUnprocessableEntity:
 		return verdict{fate: discarded, err: a.failure("")}
 	}
 	if wait, asked := retryAfter(a.header, a.at, maxRetryAfter); asked && wait > 0 {
@@ -58,7 +67,7 @@ func (a answer) verdict(maxRetryAfter time.Duration) verdict {
 	return verdict{fate: again, err: a.failure("")}
 }
 
-// redirect says why a redirect ends the job, and where it leads.
+// redirect returns the remark for the error of a redirected job, including the address to which the redirect leads.
 func (a answer) redirect() string {
 	if a.status <= 299 {
 		return ""
@@ -87,11 +96,11 @@ type fate int
 
 const (
 	delivered   fate = iota
-	again            // after the backoff, and not before verdict.wait
+	again            // retried after the backoff, and not before verdict.wait
 	discarded        // dead at once
-	postponed        // by verdict.wait: nothing was sent, no attempt is spent
-	interrupted      // by the node, whose own cause decides
-	decided          // by verdict.err, which is an outcome already
+	postponed        // snoozed for verdict.wait; nothing was sent, so no attempt is spent
+	interrupted      // the node ended the attempt, and its reason decides what follows
+	decided          // verdict.err already tells the node what to do, and is returned unchanged
 )
 
 // verdict is the result of an attempt. outcome converts it to an error of package queue.
@@ -121,15 +130,15 @@ func (v verdict) outcome(job *queue.Info) error {
 	return v.err
 }
 
-// pauses are the waits between DefaultMaxAttempts attempts: a day in all.
+// pauses are the waits between the DefaultMaxAttempts attempts of a webhook. They add up to about a day.
 var pauses = [DefaultMaxAttempts - 1]time.Duration{
 	5 * time.Second, time.Minute, 5 * time.Minute, 15 * time.Minute,
 	time.Hour, 2 * time.Hour, 4 * time.Hour, 7 * time.Hour, 10 * time.Hour,
 }
 
-// pauseAfter returns the wait after a failed attempt, and up to 10 % more so that jobs
-// which failed together do not come back together. It is 0 for jobs that wait by their
-// backoff: those that have one of their own, or fewer attempts than a day needs.
+// pauseAfter returns the wait after a failed attempt, from the table pauses. It adds up to 10 % at random, so that
+// jobs that failed together are not retried together. It returns 0 if the job's ordinary backoff applies instead,
+// because the job has its own backoff or fewer than DefaultMaxAttempts attempts.
 func pauseAfter(job *queue.Info) time.Duration {
 	if job.MaxAttempts < DefaultMaxAttempts || job.Backoff() != (queue.Backoff{}) {
 		return 0
@@ -166,6 +175,8 @@ func seconds(value string, limit time.Duration) (time.Duration, bool) {
 	return time.Duration(n) * time.Second, true
 }
 
+// untilDate returns the time until the date in value. It counts from the answer's Date header if that is valid, so
+// that a wrong clock of the receiver does not change the wait.
 func untilDate(value, date string, received time.Time) (time.Duration, bool) {
 	then, err := http.ParseTime(value)
 	if err != nil {
@@ -177,16 +188,15 @@ func untilDate(value, date string, received time.Time) (time.Duration, bool) {
 	return max(then.Sub(received), 0), true
 }
 
-// How much of an answer is read, and kept with a failure.
+// An error quotes at most excerptBytes of a body. After that, about answerBytes more are read and dropped.
 const (
 	excerptBytes = 1 << 10
-	answerBytes  = 64 << 10 // a longer answer costs its connection
+	answerBytes  = 64 << 10 // if the body is longer, its connection cannot be reused
 )
 
-// readExcerpt reads an answer to its end or to a bound, so that its connection can be
-// used again, and returns the beginning of its text. A read error ends it: the status
-// counts, and it is known. A compressed answer is not unpacked, since a small one may
-// unpack to a huge one.
+// readExcerpt returns the beginning of an answer's body as printable text. It also reads the rest, up to
+// answerBytes, so that the connection can be reused. It ignores read errors, because only the status decides the
+// outcome. A compressed body is described and not unpacked, because a small body can unpack to a huge one.
 func readExcerpt(a *http.Response) string {
 	first, _ := io.ReadAll(io.LimitReader(a.Body, excerptBytes+utf8.UTFMax))
 	more, _ := io.CopyN(io.Discard, a.Body, answerBytes)
@@ -200,9 +210,11 @@ func readExcerpt(a *http.Response) string {
 	return weburl.Clip(text, excerptBytes) + " ... (cut at 1 KiB)"
 }
 
-// takeResult makes a JSON body the result of the job, and any body if a step reads it. It returns an
-// error if the body is too large for that step or for a caller who waits. If nobody has asked for the
-// result, a fault goes only to the job's log.
+// takeResult stores the body as the job's result if the body is JSON. If a later step of a flow reads the result,
+// any body is stored.
+//
+// A body over 64 KiB is an error if such a step needs it, or if a caller waits for the result and the body is meant
+// as JSON. In all other cases a body that is too large or incomplete is only noted in the job's log.
 func takeResult(job *queue.Info, h http.Header, body io.Reader) error {
 	result, err := io.ReadAll(io.LimitReader(body, queue.MaxResult+1))
 	text, large := plaintext.Decode(result), len(result) > queue.MaxResult
@@ -221,7 +233,7 @@ func takeResult(job *queue.Info, h http.Header, body io.Reader) error {
 	return nil
 }
 
-// size says how long an answer is: as declared, or else as far as it was read.
+// size formats the length of a body: its Content-Length if there is one, and otherwise the number of bytes read.
 func size(declared, read int64) string {
 	if declared <= 0 && read > answerBytes {
 		return "more than " + humanize.IBytes(answerBytes)
@@ -243,8 +255,7 @@ func decodeCharset(text []byte, contentType string) string {
 	return string(decoded)
 }
 
-// printable returns text as valid UTF-8 without control characters but line
-// breaks and tabs.
+// printable returns text as valid UTF-8, and replaces all control characters except newlines and tabs.
 func printable(text string) string {
 	return strings.Map(func(r rune) rune {
 		if isControl(r) && r != '\n' || r >= 0x80 && r <= 0x9F {
@@ -273,13 +284,14 @@ func (p phase) String() string {
 	}[p]
 }
 
-// progress is written by the transport's goroutines, also after a request was
-// given up.
+// progress records the phase that a request has reached. It is atomic, because the transport's goroutines write it,
+// even after the request has been given up.
 type progress struct{ at atomic.Int32 }
 
 func (p *progress) get() phase { return phase(p.at.Load()) }
 
-// reach never goes back: hooks of the sending and the reading side overlap.
+// reach advances the phase. It never returns to an earlier phase, because the hooks for sending and for reading can
+// run in either order.
 func (p *progress) reach(to phase) {
 	for old := p.at.Load(); old < int32(to); old = p.at.Load() {
 		if p.at.CompareAndSwap(old, int32(to)) {
@@ -288,8 +300,8 @@ func (p *progress) reach(to phase) {
 	}
 }
 
-// watchPhase returns a context that reports to the progress. An address needs no
-// look-up.
+// watchPhase returns a context whose request records its phase in the returned progress. If host is an IP address,
+// there is no DNS lookup, so the first phase is connecting.
 func watchPhase(ctx context.Context, host string) (context.Context, *progress) {
 	p := &progress{}
 	if _, err := netip.ParseAddr(host); err == nil {

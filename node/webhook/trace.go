@@ -13,7 +13,11 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// sendTraced is send with a span. The span has no path and no query, which often hold a secret.
+// sendTraced sends a webhook's request. If OpenTelemetry tracing is on, it records the request as a span in the
+// job's trace, so that a slow or failing receiver shows up there. It also sets the header Traceparent, so that the
+// receiver can continue the trace, unless the payload has set that header.
+//
+// The span leaves out the path and the query of the URL, because they often contain a secret.
 func (h *Handler) sendTraced(ctx context.Context, job *queue.Info, p plan) (answer, error) {
 	if !tracing.On() {
 		return h.send(ctx, job, p)
@@ -31,7 +35,7 @@ func (h *Handler) sendTraced(ctx context.Context, job *queue.Info, p plan) (answ
 	switch {
 	case isTimeout(err):
 		tracing.Fail(span, "timeout", err.Error())
-	case err != nil: // only the phase: the rest can quote an answer that repeats the path
+	case err != nil: // record only the phase, because the rest can quote an answer that repeats the path
 		phase, _, _ := strings.Cut(err.Error(), ":")
 		tracing.Fail(span, "_OTHER", phase)
 	default:

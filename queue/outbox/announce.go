@@ -8,9 +8,14 @@ import (
 	"time"
 )
 
-// announce stores Info in Redis until ctx ends: see store.OutboxReport. The right to do so is optional.
+// announce stores the relay's Info in Redis every 10 s, until ctx ends. If all relays of an outbox stop, its rows
+// silently stop becoming jobs. The dashboard and "kelpie top" notice that by the age of the last report (see
+// store.OutboxReport).
+//
+// A relay also works if its Redis user may not write the report. It then logs a warning, and tries again only once
+// an hour.
 func (r *Relay) announce(ctx context.Context) {
-	host, _ := os.Hostname() // "" does no harm
+	host, _ := os.Hostname() // after an error the name is empty, which does no harm
 	for {
 		info := r.Info()
 		text, _ := json.Marshal(info) // plain fields: cannot fail
@@ -19,7 +24,7 @@ func (r *Relay) announce(ctx context.Context) {
 		cancel()
 		pause := countEvery
 		if err != nil && strings.Contains(err.Error(), "permission") {
-			pause = time.Hour // each refusal would fill the ACL log
+			pause = time.Hour // because each refusal is added to the ACL log of Redis
 			r.log.Warn().Err(err).Msg("the relay may not write the key outboxes, so the overview cannot tell when it stops")
 		}
 		select {

@@ -14,11 +14,21 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// blocksGroup begins the error of a bad strict row. The group, a colon and a space follow. No error
-// of release 1.4 begins so.
+// The jobs of a strict group must run in order, so a row of the outbox must not overtake an earlier row of its
+// group. Suppose that rows 7, 8 and 9 belong to the strict group "order-42", and row 7 is bad: its options are
+// invalid, so it cannot become a job. Rows 8 and 9 are then held, which means that they stay in the table until
+// someone corrects or deletes row 7. Other rows are relayed as usual.
+//
+// A row also waits, and holds the later rows of its strict group, while its job ID is reserved because a job with
+// that ID was just cancelled or removed.
+//
+// The options of a bad row may not even be valid JSON, so readGroup makes a best guess at its group.
+
+// blocksGroup begins the column error of a bad row in a strict group, as in "blocks group order-42: ...". From this
+// text, every relay can tell which group is blocked without parsing the row again.
 const blocksGroup = "blocks group "
 
-// badRowOf returns the error for the table.
+// badRowOf returns a bad row with the text for its column error.
 func badRowOf(key rowKey, r *queue.Request, why error) badRow {
 	if isStrict(r) {
 		return badRow{key, blocksGroup + r.Group + ": " + why.Error()}
@@ -28,22 +38,25 @@ func badRowOf(key rowKey, r *queue.Request, why error) badRow {
 
 func isStrict(r *queue.Request) bool { return r.Order == queue.OrderStrict && r.Group != "" }
 
-// holds decides which rows must wait. It sees the rows of one snapshot in the order of seq, so no
-// relay has to remember a blocked group. A held row stays as it is in the table.
+// holds decides which rows must wait. Each read of the table uses a new holds, and shows it the rows in the order
+// of seq. The row that blocks a group comes before the rows that it holds, so no relay has to remember a blocked
+// group between reads. Nothing is written to a held row.
 type holds struct {
 	reserved map[string]time.Time // by uuid: when to try a row again whose id was reserved
 	now      time.Time
 	blocked  map[groupKey]int64 // the seq of the first row that blocks the group
 }
 
-// groupKey names a group. A row with an invalid queue blocks its group in all queues, under "".
+// groupKey names a group in a queue. If the queue name of a blocking row is invalid, queue is "", and the group is
+// blocked in all queues.
 type groupKey struct{ queue, group string }
 
 func newHolds(reserved map[string]time.Time, now time.Time) *holds {
 	return &holds{reserved, now, map[groupKey]int64{}}
 }
 
-// admits reports whether a row is pending and need not wait. It notes the group that the row blocks.
+// admits reports whether a row may be relayed: it has no error, and need not wait. If the row blocks its group,
+// admits records that for the later rows.
 func (h *holds) admits(r *row) bool {
 	if r.marked.Valid {
 		if rest, ok := strings.CutPrefix(r.marked.String, blocksGroup); ok {
@@ -80,11 +93,12 @@ func (h *holds) block(r *row, group string) {
 	}
 }
 
-// groupField finds group and order in broken JSON.
+// groupField finds the fields group and order in options that are not valid JSON.
 var groupField = regexp.MustCompile(`"(group|order)"\s*:\s*("[^"\\]*")`)
 
-// resemblesGroup reports whether a name has at least four of the five letters of "group". No other
-// option has. A wrong guess only delays a group until the bad row is corrected.
+// resemblesGroup reports whether the name of a field may be a misspelling of "group", such as "grup": it contains
+// at least four of the five letters. That is true of no other option. A wrong guess only delays a group until the
+// bad row is corrected.
 func resemblesGroup(name string) bool {
 	found := 0
 	for _, letter := range "group" {
@@ -95,7 +109,8 @@ func resemblesGroup(name string) bool {
 	return found >= 4
 }
 
-// readGroup sets the group of the request and whether it is strict, also if other options are bad.
+// readGroup sets r.request.Group, and sets r.request.Order if the group is strict. It works even if other options
+// are invalid or the JSON is broken, because a bad row must still hold back its group.
 func (r *row) readGroup() {
 	r.request.Group, r.request.Order = "", ""
 	var misspelt string // the value of an unknown field that resembles "group"

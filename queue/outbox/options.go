@@ -13,10 +13,17 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// An outbox table has columns for a job's kind, queue and payload. All other settings of the job share the column
+// options, as one JSON object such as {"delay":"90s"}. So users need not migrate their tables when jobs get a new
+// option.
+//
+// The functions here write that column when a Go program inserts a row, and parse it when a relay reads the row. An
+// application in any language can also write the column with plain SQL, so the parser must explain mistakes.
+
 var errWaitReplicas = errors.New("a row cannot wait for replicas; set the replicas of the relay")
 
-// writeOptions returns the column options, or "" if it has no field. It has the fields of a job
-// file, so a new option of jobs needs no new column. binary is a payload that is not text.
+// writeOptions returns the text for the column options, or "" if no option is set. The fields are the same as in a
+// job file. binary is a payload that is not text, and therefore cannot be stored in the column payload.
 func writeOptions(j *queue.JobOptions, binary []byte, traceparent string) (string, error) {
 	fields := map[string]any{}
 	for i := range input.Options {
@@ -39,15 +46,16 @@ func writeOptions(j *queue.JobOptions, binary []byte, traceparent string) (strin
 	return string(text), err
 }
 
-// readOptions adds the column options to a request, and returns its traceparent.
+// readOptions parses the column options into the request r. It returns the row's traceparent, which links the job
+// to the trace of the code that inserted the row.
 func readOptions(text []byte, r *queue.Request) (traceparent string, err error) {
 	text = bytes.TrimSpace(plaintext.Decode(text))
 	switch {
-	case len(text) == 0, string(text) == "null", string(text) == "[]": // PHP writes an empty object so
+	case len(text) == 0, string(text) == "null", string(text) == "[]": // PHP encodes an empty object as []
 		return "", nil
 	case text[0] != '{':
 		return "", errors.New(`must be a JSON object such as {"delay":"90s"}`)
-	case json.Valid(text): // input.Job explains broken JSON
+	case json.Valid(text): // broken JSON goes straight to input.Job, which explains the mistake
 		if text, traceparent, err = jobFields(text, r.Payload != nil); err != nil {
 			return "", err
 		}
@@ -58,7 +66,8 @@ func readOptions(text []byte, r *queue.Request) (traceparent string, err error) 
 	return traceparent, err
 }
 
-// jobFields takes the traceparent out of an object, and refuses the fields that have a column.
+// jobFields returns the JSON object without its field traceparent, and the value of that field. It refuses kind,
+// queue and payload, because they have columns of their own.
 func jobFields(object []byte, hasPayload bool) (rest []byte, traceparent string, err error) {
 	var fields [][]byte
 	for name, value := range input.Fields(object) {
@@ -77,11 +86,13 @@ func jobFields(object []byte, hasPayload bool) (rest []byte, traceparent string,
 	return fmt.Appendf(nil, "{%s}", bytes.Join(fields, []byte(","))), traceparent, nil
 }
 
-// typeKey is the key of the metadata under which a row has the mark of the Go type that has written its payload. A
-// relay of release 1.9 would refuse a row with a new field.
+// typeKey is the metadata key under which a row carries its type mark, which identifies the Go type that encoded
+// the payload. The mark travels in the metadata, because a relay of release 1.9 would refuse a row with an unknown
+// option.
 const typeKey = "kelpie.type"
 
-// putTypeMark moves the mark of a request into its metadata, unless the metadata is too full for it.
+// putTypeMark copies the type mark of a request into its metadata, unless the metadata would then exceed its
+// limits.
 func putTypeMark(r *queue.Request) {
 	if mark := *r.TypeMark(); mark != "" {
 		if meta := r.Meta.With(typeKey, string(mark)); jobdata.CheckMeta(meta) == nil {

@@ -13,23 +13,32 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// sendWait is how long a pass waits for Redis. A slower queue goes on in the background, so that
-// one master of a cluster cannot stop the queues of the others.
+// A relay moves the rows of an outbox table to Redis in a loop, and one round of that loop is a pass. A pass reads
+// the first rows, enqueues them as jobs, deletes the rows that Redis has confirmed, and writes an error into the
+// bad rows, which cannot become jobs. The package comment explains how receipts in Redis prevent a second job if a
+// relay crashes between these steps.
+//
+// Trouble with one queue must not stop the other queues. So the rows of each queue go to Redis in a goroutine of
+// their own, called a send. Later passes leave out the rows of a queue while its send is still running, and for a
+// while after the queue was full or its send failed.
+
+// sendWait is how long a pass waits for a send. A slower send continues in the background, so that one slow master
+// of a Redis Cluster cannot stop the queues on the other masters.
 const sendWait = 500 * time.Millisecond
 
-// queueState is what a relay knows of a queue that has had rows lately.
+// queueState is what a relay remembers about a queue for which it has recently read rows.
 type queueState struct {
-	readAt   int64     // a time (ms) of its Redis before the present read; 0 if there is no recent one
+	readAt   int64     // the time (ms) on its Redis before the current read; 0 if no recent time is known
 	sending  *send     // nil if no rows are on their way
 	usedAt   time.Time // when the last send began
 	err      error     // of the last send
-	full     bool      // the last send has met its capacity
+	full     bool      // the last send found the queue at its capacity
 	failures int       // in a row
 	retryAt  time.Time
 }
 
-// send has the rows of one queue on their way to Redis. All fields belong to its goroutine until
-// done is closed.
+// send holds the rows of one queue while they are on their way to Redis. Only the send's goroutine may use the
+// fields until done is closed.
 type send struct {
 	keys     []rowKey
 	requests []queue.Request
@@ -40,11 +49,11 @@ type send struct {
 
 // passResult is what a pass has done.
 type passResult struct {
-	read     int           // rows that need not wait
-	readTime time.Duration // if the read was empty, or has passed many rows
-	more     bool          // rows are left that can be relayed now
-	standby  bool          // another relay has enqueued and deleted all rows of this pass, or they are stuck
-	stuck    error         // rows come back after their DELETE or UPDATE
+	read     int           // the number of rows read, without those that must wait
+	readTime time.Duration // how long the read took; set only if it was empty, or had to skip queues or many rows
+	more     bool          // more rows can be relayed at once
+	standby  bool          // another relay was faster with all rows of this pass, or the rows are stuck
+	stuck    error         // set if rows reappear unchanged after their DELETE or UPDATE
 	toMark   []badRow
 	bad      error // of the first bad row
 	waiting  error // of the first row whose id is reserved
@@ -52,7 +61,8 @@ type passResult struct {
 	redisErr error
 }
 
-// pause returns how long to wait before the next pass. poll is the usual time.
+// pause returns how long to wait before the next pass. poll is the usual wait. A relay whose work was done by
+// another relay waits at least a second, so that the two do not keep competing for the same rows.
 func (p passResult) pause(poll time.Duration) time.Duration {
 	switch {
 	case p.standby:
@@ -68,8 +78,8 @@ type trigger int
 
 const (
 	polled  trigger = iota
-	woken           // it reads also during a rest
-	flushed         // it also leaves out no queue that has failed, and waits for all
+	woken           // Wake was called; read the table even while the reader rests
+	flushed         // Flush was called; also retry failed queues at once, and wait for all sends
 )
 
 // pass runs the steps that the package comment lists, once. err is an error of the database. An error of Redis
@@ -108,7 +118,8 @@ func (r *Relay) pass(ctx context.Context, why trigger) (result passResult, err e
 	return result, err
 }
 
-// startSends reads rows and sends them to Redis. The sends can outlive the pass, but not ctx.
+// startSends reads rows from the table, and starts one send for each of their queues. limited applies to the
+// database. The sends use ctx instead, because they can outlive the pass.
 func (r *Relay) startSends(ctx, limited context.Context, why trigger, result *passResult) (err error) {
 	skipped, passed := r.prepareQueues(why == flushed), r.reader.passed
 	if why == polled {
@@ -149,8 +160,9 @@ func (r *Relay) startSends(ctx, limited context.Context, why trigger, result *pa
 	return nil
 }
 
-// checkReturns fails if two reads in a row have rows that the relay had just deleted or marked. One
-// such read proves nothing: SQLite can give a new row with the same uuid the same seq.
+// checkReturns detects a database that ignores the relay's DELETE or UPDATE, so that the relay would read the same
+// rows forever. It returns an error if two reads in a row contain a row that the relay had just deleted or marked
+// as bad. One such read proves nothing, because SQLite can give the same seq to a new row with the same uuid.
 func (r *Relay) checkReturns(rows []*row) error {
 	i := slices.IndexFunc(rows, func(row *row) bool {
 		uuid, ok := r.written[row.key.seq]
@@ -169,7 +181,9 @@ func (r *Relay) checkReturns(rows []*row) error {
 		rows[i].key.seq, r.table.Name)
 }
 
-// prepareQueues notes the time of Redis for each queue, and returns the queues that the read leaves out.
+// prepareQueues runs before a read. It notes the time of Redis for each queue, and forgets queues that have no more
+// rows. It returns the queues that the read must leave out, because their send is still running or their retry is
+// not yet due.
 func (r *Relay) prepareQueues(flush bool) (skipped []any) {
 	now := time.Now()
 	for name, q := range r.queues {
@@ -184,12 +198,13 @@ func (r *Relay) prepareQueues(flush bool) (skipped []any) {
 	return skipped
 }
 
-// send enqueues the rows of a queue. Without a time from before their read it only asks for the
-// time: Redis could not tell how old the rows are. The next pass reads them again.
+// send enqueues the rows of one queue. Redis rejects rows that were read more than 5 minutes ago, so it needs
+// readAt, a time on its own clock from before the read. If readAt is 0, send only asks Redis for the time, and the
+// next pass reads the rows again.
 func (r *Relay) send(ctx context.Context, name string, s *send, readAt int64) {
 	began := time.Now()
 	defer func() {
-		if close(s.done); time.Since(began) > sendWait/2 { // the pass may have gone on
+		if close(s.done); time.Since(began) > sendWait/2 { // the pass may have stopped waiting for this send
 			r.Wake()
 		}
 	}()
@@ -213,7 +228,8 @@ func (r *Relay) finishSends(ctx context.Context, wait time.Duration, result *pas
 			if !row.Done {
 				continue
 			}
-			if r.written[s.keys[i].seq] = row.UUID; result.stuck == nil || !row.Repeat { // a row that stays needs its receipt
+			// a stuck row will be read again, so its receipt must not be shortened
+			if r.written[s.keys[i].seq] = row.UUID; result.stuck == nil || !row.Repeat {
 				receipts[name] = append(receipts[name], row.UUID)
 			}
 			if row.Reused {
@@ -238,7 +254,7 @@ func (r *Relay) finishSends(ctx context.Context, wait time.Duration, result *pas
 	if err != nil {
 		return err
 	}
-	if result.stuck != nil { // the database may count rows that it has kept
+	if result.stuck != nil { // the database may report rows as deleted although it has kept them
 		deleted, copies = 0, 0
 	}
 	r.update(func(info *queue.OutboxInfo) { info.Duplicates += copies })
@@ -266,7 +282,7 @@ func (r *Relay) noteSend(name string, s *send, result *passResult) {
 			}
 		case row.Done && waited:
 			delete(r.reader.reserved, row.UUID)
-			r.recount, result.more = true, true // the rows behind it are free
+			r.recount, result.more = true, true // the later rows of its group need no longer wait
 		}
 	}
 	q := r.queues[name]
@@ -281,8 +297,8 @@ func (r *Relay) noteSend(name string, s *send, result *passResult) {
 	}
 }
 
-// endedSends returns the sends that have ended, by their queues. It waits for each until that is
-// as old as wait.
+// endedSends returns the sends that have ended, by the names of their queues. It waits for a running send until the
+// time wait has passed since the start of that send.
 func (r *Relay) endedSends(ctx context.Context, wait time.Duration) map[string]*send {
 	ended := map[string]*send{}
 	for name, q := range r.queues {
@@ -303,14 +319,14 @@ func (r *Relay) endedSends(ctx context.Context, wait time.Duration) map[string]*
 	return ended
 }
 
-// waitForSends returns when no goroutine of the relay is left. Their context has ended.
+// waitForSends waits until the goroutines of all sends have ended. Call it after their context has ended.
 func (r *Relay) waitForSends() {
 	r.passing.Lock()
 	defer r.passing.Unlock()
 	r.endedSends(context.Background(), passTimeout)
 }
 
-// markBad stores the errors of bad rows.
+// markBad writes the reason into the column error of each bad row that this pass has found.
 func (r *Relay) markBad(ctx context.Context, result *passResult) error {
 	if len(result.toMark) == 0 {
 		return nil

@@ -7,36 +7,46 @@ import (
 	"time"
 )
 
+// A relay reads its table every 50 ms by default, which is cheap while the table is nearly empty. But two kinds of
+// rows stay in the table: bad rows, which cannot become jobs, and held rows, which must wait (see holds.go). The
+// only index is on seq, so each read must scan past all of them. With many such rows, polling would keep the
+// application's database busy.
+//
+// So the reader rests after a read that found nothing. If that read took 100 ms, the rest lasts 200 times as long,
+// which is 20 s. During the rest, each poll makes only a probe: a cheap query for a new row after the last bad or
+// held row. If the probe finds a row, a full read follows at once.
+
 const (
-	// restFactor keeps the periodic statements that scan the table at 0.5 % of the time each.
+	// restFactor is how many times longer a rest is than the statement before it. So each periodic statement that
+	// scans the table takes at most 0.5 % of the time, unless longestRest cuts the rest short.
 	restFactor  = 200
 	longestRest = time.Minute
-	// lateCommit is how long a probe still finds a row that commits after later ones.
+	// lateCommit is how much later than rows with a higher seq a row may commit, and still be found by a probe.
 	lateCommit = 5 * time.Second
 	// crowded is the number of bad and held rows from which reads count as slow.
 	crowded = 1000
 )
 
-// reader finds the rows that a relay can send. Bad and held rows stay in the table, and a read must
-// pass them all. So after an empty read the reader rests: for a time it only probes for rows behind
-// them. That time delays a corrected row, or one that commits late. It never changes the order,
-// since all rows that are sent come from a whole read.
+// reader finds the rows that a relay can send. A rest can delay a row that a probe does not see, such as a
+// corrected row or a row that commits late. It never changes the order of jobs, because only a full read returns
+// rows to send.
 type reader struct {
 	table table
 	db    *session
 
-	limit    int                  // rows with payloads in the next statement
-	passed   int64                // held and blocking rows in the last read
+	limit    int                  // the most rows that the next statement reads with their payloads
+	passed   int64                // how many held and blocking rows the last read had to skip
 	reserved map[string]time.Time // see holds
 
 	restUntil          time.Time
-	lastBad, lastHeld  int64    // the highest seq of each
+	lastBad, lastHeld  int64    // the highest seq of a bad row, and of a held row
 	lastSent           [3]int64 // the seq of the last sent row: now, at agedAt, and one lateCommit before that
 	agedAt             time.Time
 	readTime, peekTime steadyTime
 }
 
-// steadyTime ignores a single slow statement.
+// steadyTime measures how long a repeated statement takes. It returns the shorter of the last two durations, so
+// that a single slow statement does not cause a long rest.
 type steadyTime struct{ last time.Duration }
 
 func (s *steadyTime) since(began time.Time) time.Duration {
@@ -52,7 +62,8 @@ type batch struct {
 	full  bool // the read has stopped at a limit
 }
 
-// rests reports whether the next read can be left out, and how long it took to see that.
+// rests reports whether the next full read can be skipped, because the reader is resting and a probe finds no new
+// row. took is the duration of the probe.
 func (r *reader) rests(ctx context.Context) (rests bool, took time.Duration, err error) {
 	began := time.Now()
 	if !began.Before(r.restUntil) {
@@ -67,8 +78,9 @@ func (r *reader) rests(ctx context.Context) (rests bool, took time.Duration, err
 	return !found, r.peekTime.since(began), nil
 }
 
-// floor returns the seq behind which a probe looks. It also leaves out deleted rows, which a database
-// keeps during a long transaction. SQLite gives their numbers away again.
+// floor returns the seq after which a probe looks for new rows. The probe skips the bad and held rows. It also
+// skips the range of rows that were sent some time ago, because a database keeps deleted rows during a long
+// transaction and would have to scan them. That is not done for SQLite, which reuses the seq of deleted rows.
 func (r *reader) floor(now time.Time) int64 {
 	if now.Sub(r.agedAt) >= lateCommit && r.table.Dialect != SQLite {
 		r.lastSent[2], r.lastSent[1], r.agedAt = r.lastSent[1], r.lastSent[0], now
@@ -76,8 +88,8 @@ func (r *reader) floor(now time.Time) int64 {
 	return max(r.lastBad, r.lastHeld, r.lastSent[2])
 }
 
-// next reads the first rows that need not wait, without the skipped queues. It also returns how
-// long reads take at present.
+// next makes a full read. It returns the first rows that need not wait, except for the rows of the skipped queues,
+// and how long a read currently takes. If it finds no row and has skipped no queue, it begins a rest.
 func (r *reader) next(ctx context.Context, skipped []any) (b batch, took time.Duration, err error) {
 	began := time.Now()
 	h, all := newHolds(r.reserved, began), selection{payload: wholePayload, skipped: skipped, limit: int64(r.limit)}
@@ -92,7 +104,8 @@ func (r *reader) next(ctx context.Context, skipped []any) (b batch, took time.Du
 	if err != nil {
 		return batch{}, 0, fmt.Errorf("read table %s: %w", r.table.Name, err)
 	}
-	if b.bytes >= maxReadBytes && len(b.rows) < r.limit { // the rows are large, and the database sends all that were asked for
+	// the rows are large, and the database sends all that are asked for, so ask for fewer
+	if b.bytes >= maxReadBytes && len(b.rows) < r.limit {
 		r.limit = max(len(b.rows), 1)
 	} else {
 		r.limit = min(2*r.limit, maxReadRows)
@@ -105,11 +118,12 @@ func (r *reader) next(ctx context.Context, skipped []any) (b batch, took time.Du
 	return b, took, nil
 }
 
-// rest begins a rest. It ends in time for the rows whose id was reserved.
+// rest begins a rest of the given length. The rest ends earlier if a row that waits for a reserved job ID is due
+// for another try.
 func (r *reader) rest(now time.Time, length time.Duration) {
 	r.restUntil = now.Add(length)
 	for uuid, retryAt := range r.reserved {
-		if !retryAt.After(now) { // the read has not admitted its row: that is gone, or behind another
+		if !retryAt.After(now) { // the row was due but not read, so it is gone or waits behind another row
 			delete(r.reserved, uuid)
 		} else if retryAt.Before(r.restUntil) {
 			r.restUntil = retryAt
@@ -139,8 +153,9 @@ func (r *reader) take(ctx context.Context, h *holds, s selection, b *batch) (int
 	})
 }
 
-// takeAround is take for a table with held rows. It chooses the rows without their payloads first.
-// The more rows it must pass, the more it chooses, so that a backlog still shrinks quickly.
+// takeAround replaces take while the table has held rows. It first scans the rows without their payloads to choose
+// those that need not wait, and then reads only the chosen rows in full. The more rows the scan must skip, the more
+// rows it chooses, so that a backlog still shrinks quickly although each scan is slow.
 func (r *reader) takeAround(ctx context.Context, h *holds, s selection, b *batch) error {
 	var keys []rowKey
 	wanted, passed := s.limit+r.passed/10, int64(0)
@@ -157,7 +172,7 @@ func (r *reader) takeAround(ctx context.Context, h *holds, s selection, b *batch
 		return err
 	}
 	if b.full = n == scan.limit || int64(len(keys)) == wanted; b.full {
-		passed = max(passed, r.passed) // more can follow
+		passed = max(passed, r.passed) // the scan stopped early, so more held rows may follow
 	}
 	r.passed = passed
 	for s.keys = range slices.Chunk(keys, r.limit) {
@@ -168,7 +183,8 @@ func (r *reader) takeAround(ctx context.Context, h *holds, s selection, b *batch
 	return nil
 }
 
-// reserve lets a row wait for its id. Many such rows wait longer, so that they leave time for others.
+// reserve makes a row wait 5 s because its job ID is reserved. Each row that already waits adds 1 ms, so that the
+// retries of many such rows leave time for other rows.
 func (r *reader) reserve(uuid string) {
 	r.reserved[uuid] = time.Now().Add(fullPause + time.Duration(len(r.reserved))*time.Millisecond)
 }

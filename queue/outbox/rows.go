@@ -15,6 +15,11 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// A relay does three things to the rows of an outbox table: it reads them, it deletes those that have become jobs,
+// and it writes an error into those that are invalid. The SQL for that is built here, for PostgreSQL, MySQL and
+// SQLite. Any application can insert rows with plain SQL, so the relay limits the size of what it reads, and
+// validates each row before it becomes a job.
+
 // Limits of one read.
 const (
 	maxReadRows  = 500
@@ -22,7 +27,7 @@ const (
 	maxColumn    = 32 << 20 // a longer value is read only in part, so that one row cannot exhaust the memory
 )
 
-// rowKey names a row.
+// rowKey identifies a row. The seq alone is not enough, because it can be used again in SQLite or after a failover.
 type rowKey struct {
 	seq  int64
 	uuid any // as the driver has returned it
@@ -36,35 +41,38 @@ func (k rowKey) text() string {
 	return fmt.Sprintf("%s", k.uuid)
 }
 
-// row is a row that was read. If outcome.Bad is set, request has only its queue, group and order.
+// row is a row that was read from the table. If outcome.Bad is set, only the queue, group and order of its request
+// are reliable.
 type row struct {
 	key     rowKey
 	request queue.Request
 	outcome store.OutboxRow
 	options []byte
-	marked  sql.NullString // the beginning of its error
+	marked  sql.NullString // the beginning of the column error; NULL unless the row was marked as bad
 	ageMS   sql.NullFloat64
 }
 
-// cut is the SQL for the beginning of a column.
+// cut returns the SQL expression for the first most characters of a column.
 func cut(column string, most int) string {
 	return fmt.Sprintf("CASE WHEN length(%s) > %d THEN substr(%[1]s, 1, %[2]d) ELSE %[1]s END", column, most)
 }
 
-// selected is the SQL for the values of a row.
+// selected returns the column list of the SELECT that reads rows. payload and age are SQL expressions.
 func (t table) selected(payload, age string) string {
 	return strings.Join([]string{"seq", "uuid", cut("kind", 200), cut("queue", 200), payload, cut("options", maxColumn), "substr(error, 1, 150)", age}, ", ")
 }
 
-// The values for the payload in selected. Only the group of a webhook can depend on its payload.
+// These are the two expressions that selected can use for the payload. groupPayload serves scans that only need
+// each row's group. It reads the payload only for a webhook with the group "host:", whose real group depends on the
+// URL in the payload.
 var (
 	wholePayload = cut("payload", maxColumn)
 	groupPayload = "CASE WHEN kind = 'webhook' AND options LIKE '%" + jobdata.HostGroup + "%' THEN " + wholePayload + " END"
 )
 
-// isPending means "error IS NULL". Until PostgreSQL has statistics of a backlog, it expects few rows
-// for that form, and each read would scan and sort the whole table. isOpen adds the bad rows that
-// block a group.
+// isPending means "error IS NULL". The plain form is avoided because PostgreSQL expects it to match few rows until
+// it has statistics of a backlog, and would then scan and sort the whole table for each read. isOpen matches the
+// pending rows and also the bad rows that block a group.
 const (
 	isPending = "CASE WHEN error IS NULL THEN 1 ELSE 0 END <> 0"
 	isOpen    = "CASE WHEN error IS NULL OR error LIKE '" + blocksGroup + "%' THEN 1 ELSE 0 END <> 0"
@@ -73,14 +81,14 @@ const (
 // selection says which open rows a statement reads.
 type selection struct {
 	payload string   // wholePayload or groupPayload
-	age     string   // the SQL for it, if it is needed
+	age     string   // the SQL for the age of a row, or "" if the age is not needed
 	skipped []any    // queues that are left out
 	keys    []rowKey // if not nil, only these rows
 	limit   int64
 }
 
-// read calls visit for the selected rows in the order of seq, until it returns false. It returns the
-// number of calls.
+// read calls visit for each selected row in the order of seq, until visit returns false. It returns the number of
+// calls.
 func (t table) read(ctx context.Context, db *session, s selection, visit func(*row) bool) (n int64, err error) {
 	q, where := t.query(), isOpen
 	if len(s.skipped) > 0 {
@@ -96,7 +104,8 @@ func (t table) read(ctx context.Context, db *session, s selection, visit func(*r
 		if err := result.Scan(&r.key.seq, &r.key.uuid, &kind, &queueName, &r.request.Payload, &r.options, &r.marked, &r.ageMS); err != nil {
 			return err
 		}
-		if b, ok := r.key.uuid.([]byte); ok && b == nil { // an empty blob of SQLite; nil would be sent as NULL, and match no row
+		// SQLite's empty blob; nil would later be sent as NULL, and match no row
+		if b, ok := r.key.uuid.([]byte); ok && b == nil {
 			r.key.uuid = []byte{}
 		}
 		r.outcome.UUID, r.request.Kind, r.request.Queue = r.key.text(), kind.String, queueName.String
@@ -108,7 +117,8 @@ func (t table) read(ctx context.Context, db *session, s selection, visit func(*r
 	return n, err
 }
 
-// parse completes the request of a row, and returns why the row is bad.
+// parse validates the row and fills in its request from the column options. It returns why the row cannot become a
+// job, or nil.
 func (r *row) parse() (err error) {
 	if err := queue.CheckID(r.outcome.UUID); err != nil {
 		return fmt.Errorf("uuid %q: %w", jobdata.Shorten(r.outcome.UUID, 120), input.Rule(err))
@@ -130,7 +140,7 @@ func (r *row) parse() (err error) {
 	return nil
 }
 
-// where returns the condition for some rows.
+// where returns the SQL condition that matches the rows with these keys, and adds its arguments to q.
 func (t table) where(q *query, keys []rowKey) string {
 	seqs, uuids := make([]string, len(keys)), make([]any, len(keys))
 	for i, key := range keys {
@@ -166,7 +176,7 @@ type badRow struct {
 	why string
 }
 
-// mark gives rows their errors.
+// mark writes the reason into the column error of each bad row, with one UPDATE.
 func (t table) mark(ctx context.Context, db *session, rows []badRow) error {
 	q, target := t.query(), t.quoted
 	if t.Dialect == MySQL {

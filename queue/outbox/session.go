@@ -8,14 +8,17 @@ import (
 	"unicode"
 )
 
-// session runs statements. table.inspect adapts it to the settings of the database.
+// session runs a relay's SQL statements on the application's database. That database is configured for the
+// application, and two settings of PostgreSQL would break a relay: a high default isolation level, and an encoding
+// other than UTF-8. The check of the table (check.go) detects them, and sets the fields below so that the session
+// works around them.
 type session struct {
 	db *sql.DB
-	// isolate gives each statement a transaction at READ COMMITTED. At a higher level of PostgreSQL
-	// relays would abort each other, and transactions of the application. PgBouncer takes no
-	// parameter for that.
+	// isolate runs each statement in its own transaction at READ COMMITTED. At a higher isolation level, PostgreSQL
+	// would let relays abort each other and the transactions of the application. The level is not set as a
+	// parameter of the connection, because PgBouncer does not accept that.
 	isolate bool
-	ascii   bool // the database may be unable to store other characters
+	ascii   bool // the database may be unable to store characters outside ASCII
 }
 
 // runner is *sql.DB or *sql.Tx.
@@ -39,7 +42,7 @@ func (s *session) run(ctx context.Context, statement func(runner) error) error {
 	return tx.Commit()
 }
 
-// exec returns the number of changed rows.
+// exec runs a statement, and returns the number of rows that it changed.
 func (s *session) exec(ctx context.Context, text string, args []any) (n int64, err error) {
 	err = s.run(ctx, func(r runner) error {
 		if s.isolate { // a relay that pauses before its commit must not keep rows locked
@@ -56,7 +59,7 @@ func (s *session) exec(ctx context.Context, text string, args []any) (n int64, e
 	return n, err
 }
 
-// errEnough ends each without an error.
+// errEnough is returned by a scan function to make the method each stop early without an error.
 var errEnough = errors.New("enough rows")
 
 // each calls scan for each row of a query.
@@ -78,7 +81,7 @@ func (s *session) each(ctx context.Context, text string, args []any, scan func(*
 	})
 }
 
-// first runs a query with at most one row.
+// first runs a query that returns at most one row, and scans that row into values.
 func (s *session) first(ctx context.Context, text string, args []any, values ...any) (found bool, err error) {
 	err = s.each(ctx, text, args, func(rows *sql.Rows) error {
 		found = true
@@ -87,7 +90,7 @@ func (s *session) first(ctx context.Context, text string, args []any, values ...
 	return found, err
 }
 
-// storable replaces the characters that a text column would refuse.
+// storable replaces each character that a text column might refuse by a question mark.
 func (s *session) storable(text string) string {
 	return strings.Map(func(c rune) rune {
 		if c == 0 || c == unicode.ReplacementChar || s.ascii && c > unicode.MaxASCII {

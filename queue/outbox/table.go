@@ -12,6 +12,11 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// The outbox table lives in the application's own database, and the user creates it, for example in a migration.
+// The application that inserts rows and the relay that reads them both describe it with a Table. The table's
+// columns are defined here for each supported database, together with the few pieces of SQL that differ between the
+// databases.
+
 // Dialect selects the SQL dialect of the database that contains the outbox.
 type Dialect string
 
@@ -58,15 +63,16 @@ func (t Table) allHooks() []queue.EnqueueHook {
 	return *t.hooks
 }
 
-// dialect is what differs between the databases.
+// dialect contains the pieces of SQL that differ between the databases.
 type dialect struct {
 	quote   string
 	columns string // of CREATE TABLE
-	ageMS   string // of a row
+	ageMS   string // the expression for the age of a row in milliseconds
 	delete  string // begins a DELETE; %s is the table
 }
 
-// The payload is text: a JSON column would change its bytes.
+// dialects has an entry for each supported database. The column payload is text, because a JSON column would change
+// the payload's bytes.
 var dialects = map[Dialect]*dialect{
 	Postgres: {
 		quote: `"`,
@@ -95,8 +101,9 @@ var dialects = map[Dialect]*dialect{
   created_at datetime(3) NOT NULL DEFAULT (utc_timestamp(3)),
   error      text
 ) ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_bin`,
-		ageMS:  "timestampdiff(MICROSECOND, created_at, utc_timestamp(3)) / 1000",
-		delete: "DELETE o FROM %s o FORCE INDEX (PRIMARY)", // a scan would wait for inserts that are not committed
+		ageMS: "timestampdiff(MICROSECOND, created_at, utc_timestamp(3)) / 1000",
+		// force the index, because a table scan would wait for uncommitted inserts
+		delete: "DELETE o FROM %s o FORCE INDEX (PRIMARY)",
 	},
 	SQLite: {
 		quote: `"`,
@@ -119,7 +126,7 @@ var dialects = map[Dialect]*dialect{
 
 var tableName = regexp.MustCompile(`^([A-Za-z_]\w{0,62}\.)?[A-Za-z_]\w{0,62}$`)
 
-// table is a valid Table.
+// table is a Table that resolve has validated, with its dialect and its name quoted for SQL.
 type table struct {
 	Table
 	*dialect

@@ -13,23 +13,28 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// maxDelayed is the limit of packets that wait.
+// Nodes gossip through the library memberlist, which sends UDP packets and opens TCP connections through an
+// interface called a transport. To simulate a bad network, a node in a test wraps its real transport in the one
+// below. The wrapper asks the Rules what happens to each packet and how long each TCP operation takes, and then
+// uses the real sockets.
+
+// maxDelayed is the maximum number of packets that wait for the end of their delay.
 const maxDelayed = 10_000
 
-// Wrap applies the rules between memberlist and its sockets. It is for
-// cluster.Config.
+// Wrap returns a transport that applies the rules between memberlist and its sockets. Use it as
+// cluster.Config.Wrap.
 func (r *Rules) Wrap(inner memberlist.NodeAwareTransport) memberlist.NodeAwareTransport {
 	t := &transport{NodeAwareTransport: inner, rules: r}
 	t.ctx, t.end = context.WithCancel(context.Background())
 	return t
 }
 
-// transport applies the rules to what it sends. Received packets have passed
-// the rules of their sender.
+// transport applies the rules to outgoing packets only, because the sender of an incoming packet has already
+// applied them.
 type transport struct {
 	memberlist.NodeAwareTransport
 	rules *Rules
-	ctx   context.Context // ends at Shutdown, so that no stream delays it
+	ctx   context.Context // ends at Shutdown, so that no waiting stream delays the shutdown
 	end   context.CancelFunc
 
 	delayed atomic.Int64 // packets that wait
@@ -41,12 +46,12 @@ func (t *transport) WriteTo(b []byte, addr string) (time.Time, error) {
 	return t.WriteToAddress(b, memberlist.Address{Addr: addr})
 }
 
-// WriteToAddress reports success for lost packets, like a network.
+// WriteToAddress sends a packet as the rules say. It reports success for a lost packet too, as a real network does.
 func (t *transport) WriteToAddress(b []byte, a memberlist.Address) (sent time.Time, err error) {
 	sent = time.Now()
 	for _, later := range t.rules.copies(a.Addr) {
 		if later > 0 {
-			t.delay(later, a, bytes.Clone(b)) // memberlist uses b again
+			t.delay(later, a, bytes.Clone(b)) // a copy, because memberlist reuses b
 			continue
 		}
 		if sent, err = t.NodeAwareTransport.WriteToAddress(b, a); err != nil {
@@ -56,7 +61,7 @@ func (t *transport) WriteToAddress(b []byte, a memberlist.Address) (sent time.Ti
 	return sent, nil
 }
 
-// delay sends a packet later. Beyond maxDelayed packets, new ones are lost.
+// delay sends a packet after the time d. If maxDelayed packets are already waiting, the packet is lost.
 func (t *transport) delay(d time.Duration, to memberlist.Address, packet []byte) {
 	if t.delayed.Add(1) > maxDelayed {
 		t.delayed.Add(-1)
@@ -64,7 +69,7 @@ func (t *transport) delay(d time.Duration, to memberlist.Address, packet []byte)
 	}
 	time.AfterFunc(d, func() {
 		defer t.delayed.Add(-1)
-		t.mu.Lock() // Shutdown waits for it; a datagram does not block
+		t.mu.Lock() // Shutdown waits for this lock, but sending a datagram does not block
 		defer t.mu.Unlock()
 		if t.ctx.Err() == nil {
 			_, _ = t.NodeAwareTransport.WriteToAddress(packet, to) // like a network, report no error
@@ -84,8 +89,8 @@ func (t *transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, e
 	return t.DialAddressTimeout(memberlist.Address{Addr: addr}, timeout)
 }
 
-// Dial connects by the rules. It is for cluster.Config. If no packet gets
-// through, it waits until ctx ends.
+// Dial opens a connection after the delay that the rules prescribe. If no packet gets through, it waits until ctx
+// ends. Use it as cluster.Config.Dial.
 func (r *Rules) Dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	if !r.waitFor(ctx, addr, stepConnect) {
 		return nil, &net.OpError{Op: "dial", Net: network, Err: context.Cause(ctx)}
@@ -93,8 +98,8 @@ func (r *Rules) Dial(ctx context.Context, network, addr string) (net.Conn, error
 	return new(net.Dialer).DialContext(ctx, network, addr)
 }
 
-// waitFor waits as long as a step takes. It returns false if ctx ends first. If
-// the link is cut, it checks regularly whether that is over.
+// waitFor waits as long as the step t of a TCP connection takes, and returns false if ctx ends first. While the
+// link loses all packets, it asks the rules again every 200 ms, because the test may repair the link.
 func (r *Rules) waitFor(ctx context.Context, addr string, t streamStep) bool {
 	for {
 		wait, passes := r.streamDelay(addr, t)
@@ -115,7 +120,8 @@ func (r *Rules) waitFor(ctx context.Context, addr string, t streamStep) bool {
 	}
 }
 
-// DialAddressTimeout opens a connection by the rules.
+// DialAddressTimeout opens a connection after the delay that the rules prescribe. The reads and writes of the
+// connection are delayed too.
 func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
 	begun := time.Now()
 	ctx, cancel := context.WithTimeout(t.ctx, timeout)
