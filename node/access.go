@@ -7,7 +7,13 @@ import (
 	"github.com/kelpiehq/kelpie/node/internal/web"
 )
 
-// checkAccess checks the settings that say who may use the API. It reads no file.
+// A node can serve an HTTP API, and some mistakes in its settings would lock out the users or let in everybody. For
+// example, if the API needs no token on this machine (HTTPOpen) and also allows all web origins, any web page in a
+// local browser could use it. The checks below find such mistakes in a Config before the node starts. The access
+// control itself is in package internal/basics/access.
+
+// checkAccess adds to e the faults in the settings for TLS, the base path and the allowed origins (CORS). It reads
+// no file.
 func (c Config) checkAccess(e *ConfigError) {
 	if (c.HTTPCert == "") != (c.HTTPKey == "") {
 		e.add("HTTPCert HTTPKey", "http cert and http key: TLS needs both")

@@ -81,7 +81,7 @@ func (f *reportFiles) readProgress(saves *saver) {
 	defer saves.flush()
 	var current queue.JobProgress
 	for r := bufio.NewReaderSize(f.pipe, maxProgressLine+len("\r\n")); ; {
-		// the next read may block, so save the pending value first
+		// The next read may block, so save the pending value first.
 		if next, _ := r.Peek(r.Buffered()); bytes.IndexByte(next, '\n') < 0 {
 			saves.flush()
 		}
@@ -196,10 +196,10 @@ func (f *reportFiles) finish() {
 	if f.pipe == nil {
 		return
 	}
-	// the program has replaced the pipe by a regular file, as mv does
+	// The program may have replaced the pipe by a regular file, as mv does.
 	if file, err := openRegular(f.progress); err == nil {
 		if info, err := file.Stat(); err == nil {
-			// only the present size, because a detached process may write forever
+			// Copy only the present size, because a detached process may write forever.
 			_, _ = io.CopyN(f.pipe, file, info.Size())
 		}
 		_ = file.Close()

@@ -125,7 +125,7 @@ func (g *guard) dial(ctx context.Context, network, hostport string) (net.Conn, e
 	if strings.EqualFold(host, "localhost.") { // some resolvers do not know this spelling
 		hostport = strings.Replace(hostport, host, "localhost", 1)
 	}
-	// check an IP address at once, because this machine may be unable to open a socket for it
+	// Check an IP address at once, because this machine may be unable to open a socket for it.
 	if addr, err := netip.ParseAddr(host); err == nil {
 		if is := g.judge(addr); is != "" {
 			return nil, &forbiddenError{host: host, addr: addr, is: is}
@@ -163,7 +163,7 @@ func (g *guard) dial(ctx context.Context, network, hostport string) (net.Conn, e
 	switch {
 	case first != nil && passed == 0:
 		return nil, first
-	// an allowed address was tried too and may answer next time, so the job must be retried
+	// An allowed address was tried too and may answer next time, so the job must be retried.
 	case errors.As(err, &refused):
 		return nil, fmt.Errorf("%s does not answer at the addresses that are allowed", weburl.Clip(hostport, 100))
 	}

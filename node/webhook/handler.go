@@ -219,7 +219,7 @@ func (h *Handler) attempt(ctx context.Context, job *queue.Info, r Request) verdi
 		return verdict{fate: postponed, wait: wait}
 	}
 	speed := inconclusive
-	// deferred, so that a panic also releases the host's slot
+	// The call is deferred, so that a panic also releases the host's slot.
 	defer func() { h.hosts.leave(p.host, speed, time.Now()) }()
 	if err := p.addInputs(ctx, job, r); err != nil {
 		return verdict{fate: decided, err: err}
@@ -234,7 +234,7 @@ func (h *Handler) attempt(ctx context.Context, job *queue.Info, r Request) verdi
 		return got.verdict(h.maxRetryAfter)
 	}
 	v := h.unanswered(ctx, job.ID, p, err)
-	// the timeout of the request or of the job
+	// Both the request's timeout and the job's timeout count against the host.
 	slow := v.fate == again && isTimeout(err) || errors.Is(v.err, queue.ErrTimeout)
 	if slow && time.Since(begun) >= h.slowAfter {
 		speed = timedOut

@@ -57,7 +57,7 @@ func (a answer) verdict(maxRetryAfter time.Duration) verdict {
 		return verdict{fate: discarded, err: a.failure(a.redirect())}
 	case a.status == http.StatusGone:
 		return verdict{fate: discarded, err: a.failure("the receiver wants no more webhooks")}
-	// a retry would send the same body
+	// The receiver refuses the body, and a retry would send the same body.
 	case a.status == http.StatusRequestEntityTooLarge, a.status == http.StatusUnprocessableEntity:
 		return verdict{fate: discarded, err: a.failure("")}
 	}

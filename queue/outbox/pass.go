@@ -228,7 +228,7 @@ func (r *Relay) finishSends(ctx context.Context, wait time.Duration, result *pas
 			if !row.Done {
 				continue
 			}
-			// a stuck row will be read again, so its receipt must not be shortened
+			// A stuck row will be read again, so its receipt must not be shortened.
 			if r.written[s.keys[i].seq] = row.UUID; result.stuck == nil || !row.Repeat {
 				receipts[name] = append(receipts[name], row.UUID)
 			}

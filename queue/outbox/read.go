@@ -104,7 +104,7 @@ func (r *reader) next(ctx context.Context, skipped []any) (b batch, took time.Du
 	if err != nil {
 		return batch{}, 0, fmt.Errorf("read table %s: %w", r.table.Name, err)
 	}
-	// the rows are large, and the database sends all that are asked for, so ask for fewer
+	// The rows are large, and the database sends all that are asked for, so ask for fewer.
 	if b.bytes >= maxReadBytes && len(b.rows) < r.limit {
 		r.limit = max(len(b.rows), 1)
 	} else {

@@ -102,7 +102,7 @@ var dialects = map[Dialect]*dialect{
   error      text
 ) ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_bin`,
 		ageMS: "timestampdiff(MICROSECOND, created_at, utc_timestamp(3)) / 1000",
-		// force the index, because a table scan would wait for uncommitted inserts
+		// Force the index, because a table scan would wait for uncommitted inserts.
 		delete: "DELETE o FROM %s o FORCE INDEX (PRIMARY)",
 	},
 	SQLite: {

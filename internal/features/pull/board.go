@@ -13,66 +13,76 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 )
 
+// A pull worker asks a node for jobs with an HTTP request, called a poll, which stays open until there is a job or
+// its wait is over. A node can have 10,000 open polls, so they cannot each ask Redis. Instead they wait on the
+// node's Board. The node's fetch loop for a queue asks the board when a request is needed (Queue.Due), claims jobs
+// for many polls with one request (see offer.go), and hands the jobs out.
+//
+// There are two sorts of polls. A waiting poll causes a request only if the queue may have jobs. A look is a poll
+// that always asks each of its queues, and ends when all of them have answered. A poll with a wait under one second
+// begins as a look, so that it does not end before Redis has been asked.
+
 const (
 	// Never is what Queue.Due returns while there is no reason to ask Redis.
 	Never = time.Hour
 
-	otherKindsPause = 100 * time.Millisecond // after a request that found only other kinds
-	readOnPause     = 10 * time.Millisecond  // the same, if the next request will look further
-	lookTimeout     = 10 * time.Second       // for a poll that does not wait for jobs
-	readOnFor       = lookTimeout / 2        // so long such a poll waits while Redis passes over other kinds
-	lastLookTimeout = 2 * time.Second        // for a poll whose wait is over; clients allow 3 s
-	remembered      = time.Minute            // a kind counts as wanted so long after the last poll
-	maxKinds        = 1000                   // remembered for a queue; further ones count as all kinds
+	otherKindsPause = 100 * time.Millisecond // after a request that found only kinds that the polls do not want
+	readOnPause     = 10 * time.Millisecond  // the same, if the next request will search further in the queue
+	lookTimeout     = 10 * time.Second       // the longest time that a look waits for Redis
+	readOnFor       = lookTimeout / 2        // how long a look keeps asking while Redis skips jobs of other kinds
+	lastLookTimeout = 2 * time.Second        // extra time for a poll whose wait is over; clients allow 3 s
+	remembered      = time.Minute            // how long a kind counts as wanted after the last poll for it
+	maxKinds        = 1000                   // remembered for each queue; further kinds count as "all kinds"
 )
 
-// Board has the open polls of a node. It does no I/O. The zero value is ready, and all methods,
-// also those of its queues and offers, are safe for concurrent use.
+// Board holds the open polls of a node. It does no I/O. The zero value is ready to use. All methods of a Board, and
+// of its queues and offers, are safe for concurrent use.
 type Board struct {
 	mu     sync.Mutex
 	polls  map[*poll]bool
 	closed bool
-	barred map[string]int // workers that hold a suspect
+	barred map[string]int // the workers that hold a suspect, and get no second one
 
-	leasesMu sync.Mutex // Deliver holds mu when a lease begins
+	leasesMu sync.Mutex // a separate lock, because Deliver holds mu when a lease begins
 	leases   map[string]leaseCount
 }
 
-// Queue has the polls for one queue.
+// Queue holds the polls that ask one queue for jobs.
 type Queue struct {
 	board    *Board
 	name     string
 	changed  func()
 	groups   []*group // the first one is served next
-	mayHave  bool     // jobs may wait in Redis
-	holds    bool     // the last reply has left jobs behind for a known cause
-	needSlot bool     // it has left jobs behind that are not given ahead
-	inFlight int      // offers
+	mayHave  bool     // there may be waiting jobs in Redis
+	holds    bool     // the last reply reported jobs that are held back, and the reason
+	needSlot bool     // the last reply left jobs behind that need a free slot, and cannot be prefetched
+	inFlight int      // the number of offers whose request has not ended
 	wanted   map[string]time.Time
 	held     map[string]int // open leases, by the kinds that their workers asked for
 }
 
-// group has the polls of a queue that ask for the same kinds.
+// group holds the polls of a queue that ask for the same kinds with the same limits, so that one request can serve
+// them all. It has nothing to do with the groups of jobs.
 type group struct {
 	kinds     []string // sorted
 	kindMax   map[string]int
-	polls     list.List // those that only look, then the others by age
+	polls     list.List // first the looks, then the waiting polls, the oldest first
 	restUntil time.Time
 }
 
 // poll is one open request of a worker.
 type poll struct {
 	Request
-	look     bool // it ends when each of its queues has answered once
-	readsOn  bool // the last answer does not count, since Redis was still passing over other kinds
+	look     bool // the poll ends when each of its queues has answered once
+	readsOn  bool // the last answer does not count, because Redis was still skipping other kinds
 	isLate   bool // its wait is over, and it has become a look
 	began    time.Time
-	reserved bool // by an offer
+	reserved bool // an offer is asking Redis for it
 	queues   []*Queue
-	places   map[*Queue]place // in the queues that it still asks
-	done     chan struct{}    // claims and err are final
+	places   map[*Queue]place // its position in each queue that it still asks
+	done     chan struct{}    // closed when claims and err are final
 	claims   []*jobrun.Claim
-	waiting  jobrun.HeldBack // in the queues that have answered a look
+	waiting  jobrun.HeldBack // the held-back jobs in the queues that have answered its look
 	err      error
 }
 
@@ -88,9 +98,9 @@ func (b *Board) NewQueue(name string, changed func()) *Queue {
 	return &Queue{board: b, name: name, changed: changed, mayHave: true, wanted: map[string]time.Time{}, held: map[string]int{}}
 }
 
-// Poll returns jobs of one of the queues, or none when r.Wait is over or ctx has ended. With a
-// short wait it asks each queue at least once. Only a free slot waits for a job. After the wait it
-// may need lastLookTimeout more: see beginLastLook.
+// Poll waits for jobs from one of the queues, and returns them. It returns no jobs when r.Wait is over or ctx has
+// ended. Even with a short wait, it asks each queue at least once. A worker that only prefetches, and has no free
+// slot, does not wait. Poll can take up to lastLookTimeout longer than r.Wait: see beginLastLook.
 func (b *Board) Poll(ctx context.Context, r Request, queues []*Queue) ([]*jobrun.Claim, error) {
 	if r.Kinds = slices.Compact(slices.Sorted(slices.Values(r.Kinds))); len(r.Kinds) == 0 {
 		r.Kinds = []string{jobdata.AnyKind}
@@ -115,6 +125,7 @@ func (b *Board) filter(queues []*Queue, keep func(*Queue) bool) []*Queue {
 	return slices.DeleteFunc(slices.Clone(queues), func(q *Queue) bool { return !keep(q) })
 }
 
+// wait puts p on the board, and waits until p is answered or limit has passed.
 func (b *Board) wait(ctx context.Context, p *poll, queues []*Queue, limit time.Duration) ([]*jobrun.Claim, error) {
 	p.began = time.Now()
 	if err := b.add(p, queues); err != nil {
@@ -134,7 +145,7 @@ func (b *Board) wait(ctx context.Context, p *poll, queues []*Queue, limit time.D
 	if b.end(p, err); p.Waiting != nil {
 		*p.Waiting = p.waiting
 	}
-	if p.isLate { // it has waited in vain, whatever became of its last look
+	if p.isLate { // its wait ended without a job, so an error of the last look does not matter
 		return p.claims, nil
 	}
 	return p.claims, p.err
@@ -151,9 +162,9 @@ func (p *poll) endsWithin(ctx context.Context, limit time.Duration) bool {
 	return true
 }
 
-// beginLastLook turns a poll whose wait is over into a look at the queues that still owe it an
-// answer. Otherwise a Redis that is slower than the wait would never give it a job. The poll also
-// asks again why jobs are held back, since the last reply may be old.
+// beginLastLook turns a poll whose wait is over into a look at the queues that have not answered it yet. Otherwise
+// a poll would never get a job while Redis is slower than the poll's wait. If the worker wants to know why jobs are
+// held back, the poll also asks the queues with such jobs again, because their last reply may be old.
 func (b *Board) beginLastLook(p *poll) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -209,7 +220,7 @@ func (b *Board) end(p *poll, err error) {
 	close(p.done)
 }
 
-// SetClosed ends all polls and refuses new ones, or accepts them again.
+// SetClosed(true) ends all polls and refuses new ones. SetClosed(false) accepts polls again.
 func (b *Board) SetClosed(closed bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -220,7 +231,7 @@ func (b *Board) SetClosed(closed bool) {
 	}
 }
 
-// Interrupt ends the polls for some queues.
+// Interrupt ends, with ErrInterrupted, each poll that asks a queue for which isMeant is true.
 func (b *Board) Interrupt(isMeant func(queue string) bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -238,7 +249,7 @@ func (b *Board) Len() int {
 	return len(b.polls)
 }
 
-// Workers returns the kinds of the open polls by their workers.
+// Workers returns, for each worker with an open poll for this queue, the kinds that it asks for.
 func (q *Queue) Workers() map[string][]string {
 	q.board.mu.Lock()
 	defer q.board.mu.Unlock()
@@ -286,7 +297,8 @@ func (q *Queue) remember(kinds ...string) {
 	}
 }
 
-// Hold keeps kinds in Kinds until release is called. A worker that is busy with a job does not poll.
+// Hold makes Kinds list these kinds until release is called. It is needed because a worker that is busy with a job
+// does not poll, although it still serves its kinds.
 func (q *Queue) Hold(kinds []string) (release func()) {
 	add := func(n int) {
 		q.board.mu.Lock()
@@ -315,7 +327,8 @@ func (q *Queue) Kinds() []string {
 	return slices.Sorted(maps.Keys(q.wanted))
 }
 
-// Idle reports that polls are open and no job is known. The node then waits for a wake token.
+// Idle reports that polls are open, but the queue seems to have no job. The node then waits for a wake token, which
+// is an entry in Redis that wakes one idle node when a job can start.
 func (q *Queue) Idle() bool {
 	q.board.mu.Lock()
 	defer q.board.mu.Unlock()
@@ -329,14 +342,15 @@ func (q *Queue) Asking(now time.Time) bool {
 	return q.inFlight > 0 || slices.ContainsFunc(q.groups, func(g *group) bool { return q.due(g, now) <= 0 })
 }
 
-// Wake notes that jobs may wait.
+// Wake notes that the queue may have jobs, so that a request for the waiting polls becomes due.
 func (q *Queue) Wake() {
 	q.board.mu.Lock()
 	defer q.board.mu.Unlock()
 	q.mayHave = true
 }
 
-// Due returns how long it is until Offer has something to ask for.
+// Due returns the time until the next request to Redis is needed, which is when Offer will return an offer. It
+// returns Never if no request is in sight.
 func (q *Queue) Due(now time.Time) time.Duration {
 	q.board.mu.Lock()
 	defer q.board.mu.Unlock()

@@ -11,31 +11,41 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
+// A node claims jobs for pull workers only when their polls are waiting, and serves many polls with one request to
+// Redis. Such a request is an Offer. Suppose that three polls wait with 2 free slots each. The offer reserves the
+// three polls, so that no other queue claims jobs for the same slots, and asks for 6 jobs. If Redis returns 4,
+// Deliver deals them out in turns: 2, 1 and 1.
+//
+// Two things complicate this. A worker can ask for jobs ahead (prefetch), which wait in the worker until it has a
+// free slot. And a suspect, which is a job that was running during two crashes, goes to one chosen poll that gets
+// no other job.
+
 // Offer is one request for jobs on behalf of some polls. It must end with Deliver or Fail.
 type Offer struct {
-	Want  int            // for free slots
-	Kinds map[string]int // as jobrun.Fetch takes them
+	Want  int            // the number of jobs for free slots
+	Kinds map[string]int // the most jobs of each kind: see jobrun.Fetch.Kinds
 
-	Ahead    int      // further jobs, which will wait in the workers
-	NotAhead []string // kinds that must not wait
+	Ahead    int      // the number of further jobs, which will wait in the workers
+	NotAhead []string // the kinds that must not be prefetched
 
 	Terms *store.ClaimTerms // nil unless all polls want durable leases
 
-	Suspects jobrun.Room // one at most
-	Taker    string      // the worker that gets it
+	Suspects jobrun.Room // room for one suspect at most
+	Taker    string      // the worker that would get the suspect
 
-	// Rest returns the pause after a reply that has only other kinds, given that of a single node.
-	// The caller may replace it before Deliver. It must not call the board.
+	// Rest returns how long to pause after a reply that found only kinds that the polls do not want. alone is the
+	// pause that suits a single node. The caller may replace Rest before Deliver. Rest must not call the board.
 	Rest func(alone time.Duration) time.Duration
 
 	taker *poll
 	queue *Queue
 	group *group
 	polls []*poll
-	ahead []*poll // those of polls that may get jobs ahead
+	ahead []*poll // the polls that may get jobs ahead; a subset of polls
 }
 
-// Offer reserves polls for a request of up to most jobs. It returns nil if none is due.
+// Offer reserves polls for one request of up to most jobs. It serves the groups of polls in turn, and returns nil
+// if no request is due.
 func (q *Queue) Offer(now time.Time, most int) *Offer {
 	q.board.mu.Lock()
 	defer q.board.mu.Unlock()
@@ -77,12 +87,12 @@ func (o *Offer) Workers(yield func(string) bool) {
 	}
 }
 
-// needsSlot reports that jobs of the queue wait for a free slot. Its workers then get no jobs ahead
-// from other queues, or they would never have one. The caller holds mu.
+// needsSlot reports that the queue has jobs that can only go to a free slot. Its workers then get no jobs ahead
+// from other queues, because prefetched jobs would take each slot as soon as it is free. The caller holds mu.
 func (q *Queue) needsSlot() bool { return q.needSlot }
 
-// askAhead adds what the polls want beyond their slots. A job with one attempt must not wait, and
-// neither must one of a kind whose circuit breaker is open.
+// askAhead adds to the offer the jobs that the polls want to prefetch. It lists in NotAhead the kinds that must not
+// wait in a worker: those with only one attempt or a short timeout, and those that a circuit breaker limits.
 func (o *Offer) askAhead(most int) {
 	for _, p := range o.polls {
 		if p.Ahead > 0 && (o.queue.needSlot || !slices.ContainsFunc(p.queues, (*Queue).needsSlot)) {
@@ -95,10 +105,12 @@ func (o *Offer) askAhead(most int) {
 	}
 }
 
-// Deliver spreads claims evenly over the polls. They are those of the reply that can run. It
-// calls start for each before the worker gets it, and returns those for which no poll is left.
-// A suspect goes to the poll of Taker, which gets nothing else. All free slots are filled before
-// a poll gets a job ahead.
+// Deliver ends the offer, and spreads the claimed jobs evenly over its polls. claims lists the jobs of the reply
+// that can run. Deliver calls start for each job before the worker gets it, and returns the jobs for which no open
+// poll is left.
+//
+// A suspect goes to the poll of Taker, which gets no other job. All free slots are filled before any poll gets a
+// job ahead.
 func (o *Offer) Deliver(reply *jobrun.FetchReply, claims []*jobrun.Claim, start func(*jobrun.Claim, Grant)) (left []*jobrun.Claim) {
 	b := o.queue.board
 	b.mu.Lock()
@@ -134,7 +146,8 @@ func (o *Offer) Deliver(reply *jobrun.FetchReply, claims []*jobrun.Claim, start 
 	return left
 }
 
-// answer ends the polls that have jobs or have seen all their queues. The caller holds mu.
+// answer ends the polls that have received jobs, and the looks that all their queues have answered. It also decides
+// when the group may ask again. The caller holds mu.
 func (o *Offer) answer(reply *jobrun.FetchReply) {
 	q, b, waiting := o.queue, o.queue.board, jobrun.HeldBackOf(reply)
 	onlyForSlots := len(reply.Claims) <= o.Want && (len(reply.Claims) > 0 || o.Want == 0)
@@ -149,7 +162,8 @@ func (o *Offer) answer(reply *jobrun.FetchReply) {
 			b.end(p, nil)
 		}
 	}
-	// Jobs of other kinds keep the wake token there, so only a pause helps.
+	// While jobs of other kinds are waiting, the queue always has a wake token, so waiting for that token would
+	// return at once. Only a pause prevents a busy loop.
 	if jobrun.MoreToRead(reply) {
 		o.group.restUntil = time.Now().Add(readOnPause)
 	} else if len(reply.Passed) > 0 {
@@ -162,8 +176,8 @@ func (o *Offer) answer(reply *jobrun.FetchReply) {
 	o.release(reply.Backlog > 0 && (len(reply.Claims)+len(reply.Passed) > 0 || o.Want == 0))
 }
 
-// Fail ends an offer whose request failed. Polls that only look get the error. The others go on
-// waiting.
+// Fail ends an offer whose request has failed. The looks among its polls end with the error, unless the request was
+// only overtaken by a newer one. All other polls keep waiting.
 func (o *Offer) Fail(err error) {
 	b := o.queue.board
 	b.mu.Lock()
@@ -176,7 +190,8 @@ func (o *Offer) Fail(err error) {
 	o.release(true)
 }
 
-// release gives the polls that are still open back to all their queues.
+// release ends the reservation of the offer's polls, so that all their queues can serve them again. mayHave says
+// that the queue may have more jobs.
 func (o *Offer) release(mayHave bool) {
 	o.queue.mayHave, o.queue.inFlight = o.queue.mayHave || mayHave, o.queue.inFlight-1
 	touched := map[*Queue]bool{o.queue: true}

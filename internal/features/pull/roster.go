@@ -14,30 +14,37 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// These bound the description of a node.
+// Operators want to see which pull workers are alive, and which queues and kinds they serve. But a pull worker does
+// not register anywhere: it only sends polls (requests for jobs) and heartbeats. So each node keeps a roster of the
+// workers that it has recently heard from, and publishes it as part of the node's description in Redis.
+//
+// The roster is limited in size, because that description is stored again whenever it changes. For the same reason,
+// workers that ask for the same queues and kinds share one list of them.
+
+// These limits keep the description of a node small.
 const (
 	maxListed       = 1000     // workers
 	maxListedQueues = 100      // of a worker
 	maxListedKinds  = 50       // of a worker
-	maxListBytes    = 64 << 10 // of the queues and kinds of all workers. Further workers get only one queue
+	maxListBytes    = 64 << 10 // for the queues and kinds of all workers; further workers are listed with one queue
 )
 
 const (
-	afterPoll  = 10 * time.Second // so long a worker without a job stays listed
-	afterLease = 3 * time.Second  // for the next poll of a worker that was full
-	queueFor   = 2 * time.Minute  // after the last poll for it or job of it; longer than any poll
+	afterPoll  = 10 * time.Second // how long a worker without a job stays listed after its poll
+	afterLease = 3 * time.Second  // how long it stays after its last job; a busy worker needs time to poll again
+	queueFor   = 2 * time.Minute  // how long a queue stays listed after the last poll or job; longer than any poll
 	calledNow  = 2 * time.Second  // a shorter silence is not reported, so that the description of an idle node stays the same
 )
 
-// Roster has the pull workers that a node knows to be alive: those that poll it, and those whose
-// leases it watches. It does no I/O. The zero value is ready, and safe for concurrent use.
+// Roster lists the pull workers that a node knows to be alive: those that poll the node, and those whose leases the
+// node watches. It does no I/O. The zero value is ready to use, and safe for concurrent use.
 type Roster struct {
 	mu      sync.Mutex
 	workers map[identity]*listed
 }
 
-// identity tells workers apart. Two agents for crontabs with one name get an entry each, so that
-// operators learn of a cloned machine.
+// identity tells workers apart. If two agents ("kelpie cron") use the same name, each gets its own entry, so that
+// operators notice a cloned machine.
 type identity struct{ name, agentID string }
 
 func (a identity) compare(b identity) int {
@@ -49,19 +56,20 @@ type listed struct {
 	address   string
 	slots     int
 	queues    map[string]time.Time // when it last asked for each, or held one of its jobs
-	kinds     string               // between spaces
+	kinds     string               // separated by spaces
 	moreKinds int
 	agent     cronqueue.Description
 
 	polls    int // that are open
 	calledAt time.Time
-	until    time.Time // it is listed at least so long
+	until    time.Time // the worker stays listed at least until then
 }
 
 // Held is a job that a worker holds.
 type Held struct{ Worker, Queue string }
 
-// entry returns nil for a new worker if the roster is full. The caller holds mu.
+// entry returns the worker's entry, and adds one for a new worker. It returns nil for a new worker if the roster is
+// full. The caller holds mu.
 func (r *Roster) entry(id identity) *listed {
 	if r.workers == nil {
 		r.workers = map[identity]*listed{}
@@ -78,7 +86,8 @@ func (w *listed) addQueue(name string, now time.Time) {
 	}
 }
 
-// Poll notes an open poll. Call end when it is over, with true if the worker has broken it off.
+// Poll notes that a worker has opened a poll. Call end when the poll is over. hasLeft says that the worker has
+// broken off the poll, so that it is not kept on the list for a next poll.
 func (r *Roster) Poll(p Request) (end func(hasLeft bool)) {
 	kinds := jobdata.AnyKind
 	if len(p.Kinds) > 0 {
@@ -96,7 +105,8 @@ func (r *Roster) Poll(p Request) (end func(hasLeft bool)) {
 	}
 	if p.Agent != nil {
 		w.agent = *p.Agent
-		if before := r.workers[identity{name: p.Worker}]; before != nil && before != w { // an agent has no id at first
+		// An agent's first polls have no id yet.
+		if before := r.workers[identity{name: p.Worker}]; before != nil && before != w {
 			before.agent.Faults = 0
 		}
 	}
@@ -118,7 +128,7 @@ func (r *Roster) Poll(p Request) (end func(hasLeft bool)) {
 	}
 }
 
-// Heard notes that a listed worker has sent a heartbeat to some node, so long ago.
+// Heard notes that a listed worker has sent a heartbeat to any node. ago is the age of that heartbeat.
 func (r *Roster) Heard(worker string, ago time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -127,7 +137,8 @@ func (r *Roster) Heard(worker string, ago time.Duration) {
 	}
 }
 
-// Describe lists the live workers, and forgets the others. held has each lease that the node watches.
+// Describe returns the live workers, grouped by the queues and kinds that they ask for, and forgets all other
+// workers. held must have one entry for each lease that the node watches.
 func (r *Roster) Describe(held []Held) (all []queue.PullWorkersInfo) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -170,19 +181,21 @@ func (w *listed) info(id identity, jobs int, now time.Time) queue.PullWorkerInfo
 	return info
 }
 
-// interest is what workers ask for. The names are between spaces.
+// interest is the set of queues and kinds that a worker asks for. The names are joined by spaces, so that an
+// interest can be the key of a map.
 type interest struct {
 	queues, kinds string
 	moreKinds     int
 }
 
-// interest also forgets the queues that the worker has given up.
+// interest returns what the worker asks for. It first forgets the queues that the worker has not used for queueFor.
 func (w *listed) interest(now time.Time) interest {
 	maps.DeleteFunc(w.queues, func(_ string, at time.Time) bool { return now.Sub(at) > queueFor })
 	return interest{strings.Join(slices.Sorted(maps.Keys(w.queues)), " "), w.kinds, w.moreKinds}
 }
 
-// short keeps the first queue, and only counts the kinds.
+// short returns a smaller form for a description that has grown too large. It keeps the first queue, and only the
+// number of kinds.
 func (i interest) short() interest {
 	i.queues, _, _ = strings.Cut(i.queues, " ")
 	if i.kinds != jobdata.AnyKind {

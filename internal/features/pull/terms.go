@@ -6,15 +6,24 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// Grant is what a claim is leased with.
+// A durable lease lets a pull worker keep its job when the node that claimed the job dies. For that, Redis must
+// know the terms of the lease before the worker gets the job: the worker's name, how long it may be silent, and the
+// deadline. Storing the terms after the claim would cost a second call to Redis.
+//
+// So the node sends the terms with the claim, although it does not know yet how many jobs it will get. It sends the
+// order in which it will deal them out. With two polls A and B that have 2 and 1 free slots, the order is A, B, A.
+// If a job then goes to another poll, for example because A has ended meanwhile, the node stores that job's terms
+// in a second call.
+
+// Grant names the request of the worker to which a claimed job is leased.
 type Grant struct {
 	*Request
 	HasTerms bool // Redis has stored the terms of this request with the claim
 }
 
-// planTerms lets the request store the terms of durable leases. For that it predicts which poll
-// Deliver will choose for each claim. If that is wrong, the node must store the terms in a further
-// call. An ordinary lease must have no terms, so all polls must be durable. The caller holds mu.
+// planTerms sets o.Terms by predicting which poll Deliver will choose for each claim. It does nothing unless all
+// polls of the offer want durable leases, because an ordinary lease must not have terms in Redis. The caller holds
+// mu.
 func (o *Offer) planTerms() {
 	if slices.ContainsFunc(o.polls, func(p *poll) bool { return !p.Durable }) {
 		return
@@ -41,7 +50,8 @@ func (o *Offer) planTerms() {
 	}
 }
 
-// inTurns returns count indexes of shares, in rounds. Each comes at most as often as its share says.
+// inTurns deals out up to count items in rounds, and returns the index of the receiver of each. Index i gets at
+// most shares[i] items. For example, the shares 2 and 1 give 0, 1, 0.
 func inTurns(shares []int, count int) []int {
 	order := make([]int, 0, count)
 	for round := range slices.Max(shares) {
@@ -57,7 +67,8 @@ func inTurns(shares []int, count int) []int {
 	return order
 }
 
-// grant returns the Grant of the claim with this index in the reply, which goes to p.
+// grant returns the Grant for the claim at this index of the reply, which goes to the poll p. HasTerms is set if
+// planTerms predicted p.
 func (o *Offer) grant(index int, p *poll) Grant {
 	isPlanned := o.Terms != nil && index < len(o.Terms.Order) && o.polls[o.Terms.Order[index]] == p
 	return Grant{&p.Request, isPlanned}

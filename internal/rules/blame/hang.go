@@ -1,14 +1,25 @@
 package blame
 
+// A broken taker (a node or a pull worker) does not always fail its jobs. They may just hang, and then no error
+// appears until their timeout. The rules here detect that earlier, by comparing running attempts with completed
+// ones.
+//
+// Suppose that the longest completed job of a kind took 20 s. An attempt is then overdue after 60 s without a sign
+// of life. If three attempts are overdue on vm3, while other takers complete jobs that started later, vm3 is
+// reported to operators after 10 more seconds. A single overdue attempt can be enough if it keeps all other jobs of
+// the queue from starting.
+
 const (
 	// MinOverdue is the least time without a sign of life after which an attempt is overdue.
 	MinOverdue = 10 * second
-	// OverdueFactor times the longest completed run of a kind makes an attempt overdue.
+	// OverdueFactor is how many times longer than the longest completed run an attempt must be silent to be
+	// overdue.
 	OverdueFactor = 3
 	// HangFrom is the number of overdue attempts that look like a hang.
 	HangFrom = 3
 
-	// confirmAfter lets the others report their long runs and their own overdue attempts.
+	// confirmAfter is how long the evidence must last before a taker is reported. In that time the other takers can
+	// publish their own long runs and overdue attempts, which may show that the jobs are just slow.
 	confirmAfter = 10 * second
 )
 
@@ -18,29 +29,38 @@ type Runs struct {
 	Longest              Millis
 }
 
-// IsOverdue judges an attempt by the time since its start, its last save or its last new progress.
-// The caller leaves out attempts that began before one that has completed on the same taker.
+// IsOverdue reports whether an attempt is overdue. silent is the time since its start, its last save or its last
+// new progress. No attempt is overdue before a job of the kind has completed. The caller must leave out an attempt
+// if the same taker has completed one that started later.
 func (r Runs) IsOverdue(silent Millis) bool {
 	return r.LastEnd != 0 && silent > max(OverdueFactor*r.Longest, MinOverdue)
 }
 
-// StandsStill reports that no attempt has completed for longer than the takers need to report one.
+// StandsStill reports that no attempt has completed for 20 s, which is longer than the takers need to publish a
+// completion.
 func (r Runs) StandsStill(now Millis) bool { return now-r.LastEnd > MinOverdue+confirmAfter }
 
-// Hang has the overdue attempts of one taker, kind and queue.
+// Hang collects the evidence that one taker hangs with one kind in one queue.
 type Hang struct {
-	Starts      []Millis // sorted
-	HoldsLimit  bool     // the taker's overdue attempts hold all places of the queue's limit
-	HoldsGroups bool     // they hold the groups of the queue's waiting jobs, and the kind stands still
+	Starts      []Millis // of the overdue attempts, sorted
+	HoldsLimit  bool     // the overdue attempts use up the queue's whole concurrency limit
+	HoldsGroups bool     // they occupy the groups of the waiting jobs, and the kind stands still
 	GoodStart   Millis   // the newest start of an attempt that this taker has completed
 
 	since Millis // all of the evidence has held since then
 }
 
-// HoldsQueue reports that nothing is left for the others, so that they cannot overtake the taker.
+// HoldsQueue reports that the overdue attempts keep the other takers from starting any job. The others then cannot
+// show that they do better by completing newer jobs.
 func (h *Hang) HoldsQueue() bool { return h.HoldsLimit || h.HoldsGroups }
 
-// IsNamed reports that the taker seems to hang while another one does not. Call it every few seconds.
+// IsNamed reports whether operators should be told that the taker hangs. Call it every few seconds, because the
+// evidence must last for confirmAfter. Some other taker must be good, and one of two cases must apply:
+//
+//   - The taker has at least three overdue attempts, its streak has reached the threshold, and a job that started
+//     after the third of them has completed.
+//   - Its overdue attempts block the queue, and the newest completed job ran on another taker. The last completion
+//     was at most a minute before the first overdue attempt began, or later.
 func (h *Hang) IsNamed(now Millis, r *Streak, v Verdict, runs Runs) bool {
 	isOvertaken := len(h.Starts) >= HangFrom && r.length() >= v.Threshold && runs.NewestStart > h.Starts[HangFrom-1]
 	stopsOthers := len(h.Starts) > 0 && h.HoldsQueue() && runs.NewestStart > h.GoodStart && runs.LastEnd > h.Starts[0]-minute

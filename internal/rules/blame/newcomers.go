@@ -2,14 +2,22 @@ package blame
 
 import "slices"
 
-// Newcomers is the name of a streak that takers share, since they may have a new name after each crash.
+// A taker (a node or a pull worker) that keeps crashing may restart under a new name each time, for example because
+// its name contains its PID. Each name would then begin with an empty streak of failures, and the circuit breaker
+// would never open. So takers that start after a crash also share one streak.
 //
-// Any crash begins it. The takers that start afterwards are its members, and add their crashes. So
-// the loss of many takers at once counts as one crash. The streak decides for its members while it is
-// doubtful, and ends when one of them completes a job.
+// Suppose that vm3:100 crashes, which begins the shared streak. Its successor vm3:101 becomes a member, and crashes
+// too. With two crashes the shared streak is doubtful, so vm3:102 is judged by it from its start.
+
+// Newcomers is the name under which the shared streak is stored.
+//
+// Any crash begins the streak. After that only the crashes of its members count, which are the takers that start
+// later. So the loss of many takers at once counts as one crash. While the streak is doubtful, its members are
+// judged by it. It ends when a member completes a job.
 const Newcomers Taker = "*"
 
-// maxMembers bounds Streak.Members. A process that is older than so many others has long vanished.
+// maxMembers limits Streak.Members. Join drops the oldest member, because a process with 128 successors has long
+// ended.
 const maxMembers = 128
 
 // Has reports whether a taker is a member of the streak of Newcomers.
@@ -22,7 +30,8 @@ func (r *Streak) Join(t Taker) {
 	}
 }
 
-// Remove ends the membership of a node that has died. If it returns with its name, its own streak decides.
+// Remove ends the membership of a node that has died. If the node returns under the same name, it is judged by its
+// own streak.
 func (r *Streak) Remove(t Taker) {
 	if r.Has(t) {
 		r.Members = slices.DeleteFunc(slices.Clone(r.Members), func(member Taker) bool { return member == t })

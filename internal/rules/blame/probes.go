@@ -1,16 +1,22 @@
 package blame
 
-// Probes are the jobs that a taker tries while it is behind. After a pause it tries one. Once its
-// probes have run twice as long as its last miss, and at least a second, it may start as many again.
-// So a healthy taker with long jobs need not wait for a completion to fill its workers.
+// Probes limits the jobs that a taker (a node or a pull worker) starts while its circuit breaker is open. The taker
+// has failed far more often than the others, so it pauses the kind. But it can only show that it works again by
+// completing a job, so after each pause it tries one job, which is called a probe.
+//
+// With long jobs, a taker that has recovered would leave its other workers idle until that probe completes. So the
+// number of probes doubles while none of them fails. Suppose that the taker's last failed attempt took 2 s. If the
+// probe is still running after 4 s, a second probe may start, after 4 more seconds two more, and so on. The
+// interval is twice the duration of that last attempt, and at least a second.
 type Probes struct {
-	after   Millis // the Streak.PausedAt that they follow
+	after   Millis // the Streak.PausedAt of the pause that these probes follow
 	running int
-	room    int    // how many may start before next
-	next    Millis // when there is more room
+	room    int    // how many more probes may start before the time next
+	next    Millis // when the number of probes may double again
 }
 
-// Room returns how many jobs may start now, and when that changes by itself. until is 0 for never.
+// Room returns how many jobs may start now. until is the time at which that number changes even if nothing else
+// happens, or 0 if there is no such time.
 func (p *Probes) Room(now Millis, r *Streak) (jobs int, until Millis) {
 	switch end := r.PausedAt + r.Pause; {
 	case now < end:
@@ -23,7 +29,7 @@ func (p *Probes) Room(now Millis, r *Streak) (jobs int, until Millis) {
 	return p.running, 0
 }
 
-// Start counts a probe if there is room for it.
+// Start reports whether a probe may start now, and counts it if so.
 func (p *Probes) Start(now Millis, r *Streak) bool {
 	room, _ := p.Room(now, r)
 	if room == 0 {
@@ -37,7 +43,8 @@ func (p *Probes) Start(now Millis, r *Streak) bool {
 	return true
 }
 
-// End notes the end of a probe that began at start. It may have shown nothing, as when it snoozed.
+// End notes the end of a probe that began at start. That makes room for another probe if this one has neither
+// completed nor failed, for example because it snoozed.
 func (p *Probes) End(start Millis) {
 	if start >= p.after && p.running > 0 {
 		p.running--

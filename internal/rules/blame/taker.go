@@ -6,10 +6,15 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
+// Circuit breakers compare everything that takes jobs, which means both nodes and pull workers (programs that get
+// their jobs from a node over HTTP). A node and a worker could have the same name, so a Taker marks the names of
+// workers. The name of a worker often ends in its PID, and so changes with each restart. HostOf removes that part,
+// so that a report can name the machine on which workers keep crashing.
+
 // Taker is the name of a node, or "@" and the URL-encoded name of a pull worker.
 type Taker string
 
-// Worker returns the taker that a pull worker is.
+// Worker returns the Taker for the pull worker with this name.
 func Worker(name string) Taker { return Taker(jobdata.EncodeWorker(name)) }
 
 // Worker returns the name of the pull worker, or "" for a node.

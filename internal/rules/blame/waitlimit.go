@@ -5,45 +5,58 @@ import (
 	"math"
 )
 
-const (
-	secondOpinionFor = 5 * second
-	stillAfter       = 30 * second // without a completion, the others may be unable to take a job
+// A taker (a node or a pull worker) leaves a job at risk to others if they are more likely to complete it. A job is
+// at risk if it has crashed, or is down to its last attempt. But the others may be busy, and without a limit the
+// job could wait forever beside a free worker.
+//
+// Suppose that a job with 3 attempts has failed twice on vm3, which is otherwise healthy. If no other taker starts
+// the job within 5 s, vm3 runs the last attempt itself. A taker that fails many jobs waits longer. The type
+// Patience measures this wait.
 
-	admitWithin = second      // of its claim, a job is started or handed back
-	hiddenFor   = second      // so long the jobs that come before them may hide the jobs that a taker leaves
-	asksWithin  = 15 * second // a taker with a free slot asks again
+const (
+	secondOpinionFor = 5 * second  // how long a good taker leaves jobs to others
+	stillAfter       = 30 * second // after this time without a completion, the others may be unable to take a job
+
+	admitWithin = second      // a job is started or handed back within this time of its claim
+	hiddenFor   = second      // how long earlier jobs in the queue may hide the jobs that a taker leaves
+	asksWithin  = 15 * second // a taker with a free slot asks for jobs again within this time
 )
 
-// Failures has the times at which a taker last failed three different jobs, of any kinds. Crashes and discards do not count.
+// Failures holds the times at which a taker last failed three different jobs, of any kinds. Crashes and discards do
+// not count.
 type Failures [3]Millis
 
 // Add notes an error or a timeout of a job that has not missed on this taker before.
 func (f *Failures) Add(now Millis) { *f = Failures{f[1], f[2], now} }
 
+// areSeveral reports whether the taker has failed three different jobs within the last hour.
 func (f *Failures) areSeveral(now Millis) bool { return isWithin(now, f[0], missesKept) }
 
-// Patience bounds how long a taker leaves jobs at risk. That another taker exists does not mean that
-// it will start them.
+// Patience limits how long a taker leaves jobs at risk to others.
 //
-//   - A good taker waits secondOpinionFor, and then takes them all.
-//   - A doubtful one waits for as long as it has been missing, and at least stillAfter. Each completion
-//     elsewhere starts that time again. It then tries one job. So if it is sick, it tries ever fewer.
-//   - After several Failures, both first wait for the jobs of the queue that good takers were running.
-//     A taker that fails half of its jobs, or many kinds, is never doubtful, and would else kill healthy jobs.
+//   - A good taker waits 5 s (secondOpinionFor), and then takes all of these jobs.
+//   - A doubtful taker waits as long as its streak of misses has lasted, and at least 30 s (stillAfter). Each
+//     completion on another taker restarts that wait. It then tries one job. So a broken taker tries fewer and
+//     fewer jobs, because its streak keeps growing.
+//   - If the taker has several Failures, its wait begins only after good takers have finished the jobs of the queue
+//     that they were already running. This covers a taker that fails half of its jobs, or spreads its failures over
+//     many kinds. Such a taker never becomes doubtful, and would otherwise make healthy jobs dead.
 type Patience struct {
 	began, notedAt Millis // the first and the last request of this wait
 	countsFrom     Millis
-	isWary         bool   // it had several failures in this wait. It cannot fail what it leaves, so that must not lapse
-	overUntil      Millis // it leaves no job until then
+	// isWary is set after several Failures. It stays set for this wait, because a taker cannot fail jobs that it leaves.
+	isWary    bool
+	overUntil Millis // the wait is over, and it leaves no job until this time
 }
 
 // Request says what a request for jobs has shown.
 type Request struct {
-	HasMet   bool // it has left or claimed jobs at risk
-	IsFilled bool // it has got all the jobs that it wanted, so it may have stopped before those at risk
+	HasMet   bool // the request has left or claimed jobs at risk
+	IsFilled bool // it got all the jobs that it wanted, so it may not have reached the jobs at risk
 }
 
-// Note is called after each request for jobs. It reports that the patience has just ended.
+// Note must be called after each request for jobs. It starts the wait when a request meets jobs at risk, and
+// forgets the wait when they are gone. It reports whether the wait has just run out.
 func (p *Patience) Note(now Millis, q Request, r *Streak, f *Failures, v Verdict) (hasEnded bool) {
 	if !q.HasMet {
 		if !q.IsFilled || now-p.notedAt > hiddenFor {
@@ -65,15 +78,16 @@ func (p *Patience) Note(now Millis, q Request, r *Streak, f *Failures, v Verdict
 		end = max(p.countsFrom, v.LastEnd) + max(stillAfter, r.MissedAt-r.Began)
 	}
 	if now >= end {
-		p.countsFrom, p.overUntil = 0, math.MaxInt64 // however late the next request comes
+		p.countsFrom, p.overUntil = 0, math.MaxInt64 // no time limit, because the next request may come late
 	}
 	return now >= end
 }
 
-// IsOver reports that the taker leaves no job now.
+// IsOver reports that the wait has run out, so that the taker currently leaves no job to others.
 func (p *Patience) IsOver(now Millis) bool { return now < p.overUntil }
 
-// Take reports whether the taker starts a job that it would leave.
+// Take reports whether the taker may start a job that it would otherwise leave to others. A doubtful taker may
+// start only one such job, and must then wait again.
 func (p *Patience) Take(now Millis, r *Streak) bool {
 	isOver := p.IsOver(now)
 	if r.IsDoubtful() {

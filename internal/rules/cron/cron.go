@@ -1,4 +1,10 @@
-// Package cron finds the ticks of a cron expression in a time zone.
+// Package cron computes the ticks of a schedule: the times at which its cron expression, such as "30 2 * * *",
+// starts a job in a given time zone.
+//
+// A library parses the fields and finds the matching times. This package adds what Kelpie's schedules need beyond
+// that. Its errors name the wrong field and say what is allowed. "@every 15m" counts from a fixed start, so all
+// nodes compute the same ticks. A job at 02:30 runs only once on the night when the clocks go back. And Last finds
+// the ticks that were missed during an outage.
 package cron
 
 import (
@@ -18,7 +24,7 @@ import (
 const (
 	maxLength = 500
 	maxEvery  = 10 * 365 * 24 * time.Hour
-	allHours  = 1<<24 - 1
+	allHours  = 1<<24 - 1 // a bit for each of the 24 hours
 
 	// As in classic cron, a day matches if its day of the month or its weekday matches.
 	// After a + before the weekday, both must match.
@@ -40,7 +46,7 @@ func Parse(text, zone string, start time.Time) (*Expression, error) {
 	if err != nil {
 		return nil, err
 	}
-	if len(text) > maxLength { // before it is split
+	if len(text) > maxLength { // check this first, so that a huge text is never split
 		return nil, fmt.Errorf("cron %.80q: must be at most %d characters", text, maxLength)
 	}
 	e := &Expression{zone: location, start: start.Unix()}
@@ -104,7 +110,7 @@ func (e *Expression) parseEvery(text string) error {
 }
 
 func (e *Expression) parseFields(words []string, options gocron.ParseOption) error {
-	if strings.Contains(","+strings.Join(words, ",")+",", ",,") { // the parser would ignore it
+	if strings.Contains(","+strings.Join(words, ",")+",", ",,") { // the library would ignore an empty item
 		return errors.New("a list has an empty item")
 	}
 	parser, err := gocron.TryNewParser(options)
@@ -118,7 +124,8 @@ func (e *Expression) parseFields(words []string, options gocron.ParseOption) err
 	return err
 }
 
-// nameField replaces an error of the parser with one that names the first invalid field.
+// nameField replaces the error err of the library with one that names the first invalid field. It finds that field
+// by parsing each field alone, with * in all others.
 func nameField(words []string, err error) error {
 	fields := [][2]string{
 		{"second", "0 to 59"}, {"minute", "0 to 59"}, {"hour", "0 to 23"}, {"day", "1 to 31, L, 15W"},
@@ -145,7 +152,7 @@ func loadZone(name string) (*time.Location, error) {
 		return zone.(*time.Location), nil
 	}
 	zone, err := time.LoadLocation(name)
-	if err != nil || name == "Local" || name == "localtime" { // these two differ between nodes
+	if err != nil || name == "Local" || name == "localtime" { // these two can mean different zones on different nodes
 		return nil, fmt.Errorf("zone %.80q: must be an IANA time zone, such as Europe/Berlin or UTC", name)
 	}
 	zones.Store(name, zone)
@@ -155,8 +162,10 @@ func loadZone(name string) (*time.Location, error) {
 // Zone returns the time zone of the expression.
 func (e *Expression) Zone() *time.Location { return e.zone }
 
-// Next returns the first tick after t, in the zone of the expression. It returns the zero time
-// if there is none.
+// Next returns the first tick after t, in the zone of the expression. It returns the zero time if there is none.
+//
+// When the clocks go back and an hour is repeated, "30 2 * * *" fires only in the first pass of that hour. An
+// expression that matches every hour, such as "30 * * * *", fires in both.
 func (e *Expression) Next(t time.Time) time.Time {
 	if e.fields == nil {
 		passed := max(t.Unix()-e.start, 0) / e.every
@@ -192,7 +201,9 @@ func (e *Expression) Ticks(t time.Time, n int) (ticks []time.Time) {
 // MaxCount limits the count of Last, so that a gap of years takes little time.
 const MaxCount = 10_000
 
-// Last returns the last n ticks in (from, to], and the number of all ticks there, up to MaxCount.
+// Last returns the last n ticks that are after from and not after to. count is the number of all ticks in that
+// interval, up to MaxCount. To find the last ticks of a long interval quickly, Last searches a window that ends at
+// to, and doubles the window until it has n ticks.
 func (e *Expression) Last(from, to time.Time, n int) (ticks []time.Time, count int) {
 	for t := e.Next(from); !t.IsZero() && !t.After(to) && count < MaxCount; t = e.Next(t) {
 		count++

@@ -8,8 +8,15 @@ import (
 	"strings"
 )
 
-// Warning says why an expression probably means something else than its author wants, or returns
-// "". A ? shows that it comes from AWS or Quartz, which have other fields and weekdays.
+// People copy cron expressions from other schedulers, where the same text can mean something else. AWS EventBridge
+// has a year as its sixth field, while six fields begin with seconds here. Quartz and AWS number Sunday as 1, and
+// not as 0. Celery requires both the day of the month and the weekday to match, while either is enough here.
+//
+// Such an expression is often valid, and would silently run jobs at the wrong times. The functions below recognize
+// the typical cases, and tell the user what to write instead.
+
+// Warning explains why an expression probably does not mean what its author wants, or returns "". A question mark
+// in the expression is the sign that it comes from AWS or Quartz.
 func Warning(text string) string {
 	words := strings.Fields(text)
 	if len(words) != 5 && len(words) != 6 {
@@ -47,7 +54,9 @@ func CheckNew(text, stored string) error {
 	return nil
 }
 
-// fromCelery explains a range of days with a weekday, or returns "". Celery needs both to match.
+// fromCelery returns a warning if an expression has both a range of days and a weekday, and otherwise "". In
+// Celery, the days 1-7 with MON mean the first Monday of the month. Here they mean each of the first seven days,
+// and also every Monday.
 func fromCelery(days, weekdays string) string {
 	if !dayRange.MatchString(days) || strings.HasPrefix(weekdays, "*") || strings.HasPrefix(weekdays, "+") {
 		return ""
@@ -59,10 +68,11 @@ func fromCelery(days, weekdays string) string {
 	return why + "if both must match, as in Celery, write + before the weekday"
 }
 
-var dayRange = regexp.MustCompile(`\d-\d|(\d+,){6}`) // or a list of a whole week
+var dayRange = regexp.MustCompile(`\d-\d|(\d+,){6}`) // a range, or a list of at least seven days
 
-// fromAWS translates an expression of AWS EventBridge, or returns "". Its fields are minute, hour,
-// day, month, weekday and year, and either the day or the weekday is a ?.
+// fromAWS returns advice with the translated expression if words look like an expression of AWS EventBridge, and
+// otherwise "". The fields of AWS are minute, hour, day, month, weekday and year, and either the day or the weekday
+// is a question mark.
 func fromAWS(words []string) string {
 	if len(words) != 6 || (words[2] == "?") == (words[4] == "?") {
 		return ""
@@ -72,7 +82,8 @@ func fromAWS(words []string) string {
 	return fmt.Sprintf("if it comes from AWS, which has minutes first and the year last, write %.80q", strings.ReplaceAll(strings.Join(five, " "), "?", "*"))
 }
 
-// fromQuartz returns advice for an expression with seconds and a year, or "".
+// fromQuartz returns advice with the translated expression if there are seven fields, as in Quartz with seconds and
+// a year, and otherwise "".
 func fromQuartz(words []string) string {
 	if len(words) != 7 {
 		return ""
@@ -86,7 +97,7 @@ func fromQuartz(words []string) string {
 	return advice
 }
 
-// weekdayNumber does not match the numbers after # and /.
+// weekdayNumber matches the numbers of weekdays in a field, but not the numbers after # and /.
 var weekdayNumber = regexp.MustCompile(`(^|[,-])[0-7]`)
 
 // nameWeekdays replaces the numbers in a weekday field with names. sunday is the number of Sunday.

@@ -1,6 +1,11 @@
-// Package joboutput has the rules for the text that an attempt writes: how much of it a writer
-// holds, how often it sends, and what a page or a terminal shows. Python and TypeScript have
-// the same rules for writers. Package store keeps the text in Redis.
+// Package joboutput contains the rules for a job's output, which is the text that an attempt writes and that people
+// can follow while it runs. The rules say how much of the text a writer keeps, how often it sends the text, and
+// what a page or a terminal shows. The clients for Python and TypeScript follow the same rules for writers. Package
+// store keeps the text in Redis.
+//
+// A job can write far more text than Redis should store. So only the first 64,000 and the last 192,000 bytes are
+// kept, and a writer sends about 64,000 bytes a second at most. If a job writes faster, its Buffer drops the middle
+// of the text, so that the job never has to wait.
 package joboutput
 
 import (
@@ -9,7 +14,7 @@ import (
 	"unicode/utf8"
 )
 
-// An attempt keeps so many bytes of the start and of the end of its output.
+// HeadSize and TailSize are how many bytes are kept of the start and of the end of an attempt's output.
 const (
 	HeadSize = 64_000
 	TailSize = 192_000
@@ -18,28 +23,30 @@ const (
 // LastSendWait is how long the end of the output may delay the result of its attempt.
 const LastSendWait = 2 * time.Second
 
-// Pause returns how long a writer waits after it has sent so many bytes.
+// Pause returns how long a writer waits after it has sent the given number of bytes: one second for each 64,000
+// bytes, and at least 100 ms.
 func Pause(sent int) time.Duration {
 	const bytesPerSecond = 64_000
 	return max(100*time.Millisecond, time.Duration(sent)*time.Second/bytesPerSecond)
 }
 
-// Piece is a part of an output. Offset counts the bytes before it.
+// Piece is a part of an output. Offset is the number of bytes before it, including bytes that were dropped.
 type Piece struct {
 	Offset int64
 	Text   []byte
 }
 
-// End returns the offset behind the piece.
+// End returns the offset of the first byte after the piece.
 func (p Piece) End() int64 { return p.Offset + int64(len(p.Text)) }
 
-// Buffer holds the unsent text of an output, without the middle of a long one. The text is
-// always valid UTF-8. The zero value is empty. It is not safe for concurrent use.
+// Buffer holds the text of an output that has not been sent yet. It keeps only text within the first HeadSize and
+// the last TailSize bytes. The text is always valid UTF-8, and is cut only between characters. The zero value is an
+// empty buffer. A Buffer is not safe for concurrent use.
 type Buffer struct {
 	head, tail Piece
 	size       int64  // of all that was added
 	split      []byte // the first bytes of a character whose rest is not written yet
-	room       []byte // for the tail of a flood, which would otherwise keep the garbage collector busy
+	room       []byte // reused for the tail of a large output, to spare the garbage collector
 }
 
 var replacement = []byte(string(utf8.RuneError))
@@ -57,7 +64,8 @@ func (b *Buffer) Add(p []byte) {
 	b.add(whole)
 }
 
-// End replaces a character that has stayed incomplete.
+// End marks the end of the output. If the last character is incomplete, End adds the replacement character in its
+// place.
 func (b *Buffer) End() {
 	if len(b.split) > 0 {
 		b.split = nil
@@ -86,7 +94,8 @@ func (b *Buffer) add(text []byte) {
 	b.tail = Piece{b.size - int64(len(tail)), tail}
 }
 
-// Unsent returns up to two pieces. Later calls do not change their bytes.
+// Unsent returns the unsent text of the head and of the tail, as up to two pieces. They are copies, so later calls
+// do not change them.
 func (b *Buffer) Unsent() (pieces []Piece) {
 	for _, p := range []Piece{b.head, b.tail} {
 		if len(p.Text) > 0 {
@@ -96,7 +105,7 @@ func (b *Buffer) Unsent() (pieces []Piece) {
 	return pieces
 }
 
-// Sent drops the text before an offset.
+// Sent drops the text before offset. Call it once that text has been sent.
 func (b *Buffer) Sent(offset int64) {
 	for _, p := range []*Piece{&b.head, &b.tail} {
 		if offset >= p.End() {

@@ -1,7 +1,9 @@
-// Package faulty simulates a bad network between nodes. It drops, delays and
-// repeats gossip packets by rules in a file. Use it for tests only.
+// Package faulty simulates a bad network between nodes, so that tests can check that the nodes detect failures
+// correctly while packets are lost. It drops, delays and duplicates gossip packets (the messages by which nodes
+// watch each other) according to rules in a file. Use it for tests only.
 //
-// The file is read again within 20 ms of a change. Replace it as a whole (rename):
+// A test can change the rules while the nodes run, and a change takes effect within 20 ms. Replace the file by a
+// rename, so that no node reads half of it:
 //
 //	{
 //	  "seed": 7,
@@ -9,14 +11,16 @@
 //	  "links": [{"from": "n1", "to": "n2", "drop": 0.3, "duplicate": 0.1, "delay": 20000000, "jitter": 5000000}]
 //	}
 //
-// "peers" maps addresses (IP and port, or IP alone) to nodes. Each entry of "links"
-// is for packets from one node to another. "drop" and "duplicate" are probabilities.
-// "delay" is in nanoseconds, plus a random part of "jitter". The sender applies the
-// rules, so all nodes must read the same file.
+// Here 30 % of the packets from n1 to n2 are lost. The others arrive after 20 to 25 ms, and 10 % of those arrive
+// twice.
 //
-// A TCP connection loses and repeats nothing. Where packets are lost it is slower. If
-// all are lost in either direction, it hangs until its deadline: that looks like a dead
-// machine, not like a dead process, which refuses connections.
+// "peers" maps addresses (IP and port, or IP alone) to the names of nodes. Each entry of "links" applies to one
+// direction. "drop" and "duplicate" are probabilities. A packet is delayed by "delay" plus a random part of
+// "jitter", both in nanoseconds. The sender applies the rules, so all nodes must read the same file.
+//
+// A TCP connection never loses or repeats data, so packet loss only makes it slower. If all packets are lost in
+// either direction, the connection hangs until its deadline. That looks like a dead machine, and not like a dead
+// process, whose machine would refuse the connection.
 //
 // The seed makes the random numbers repeatable, but not the order of packets.
 package faulty
@@ -34,10 +38,10 @@ import (
 	"github.com/rs/zerolog"
 )
 
-// reloadEvery is how often the file is read at most.
+// reloadEvery is the shortest interval between two reads of the file.
 const reloadEvery = 20 * time.Millisecond
 
-// Rules are the rules for one node. They are safe for concurrent use.
+// Rules contains the faults of the links from and to one node. It is safe for concurrent use.
 type Rules struct {
 	path string
 	self string
@@ -45,7 +49,7 @@ type Rules struct {
 
 	mu         sync.Mutex
 	lastReload time.Time
-	lastError  string // the last problem
+	lastError  string // of the last reload, so that a lasting error is logged only once
 	peers      map[string]string
 	outgoing   map[string]link // packets to other nodes, by name
 	incoming   map[string]link // packets from other nodes
@@ -53,7 +57,7 @@ type Rules struct {
 	random     *rand.Rand
 }
 
-// link has the faults of one direction.
+// link describes the faults of one direction between two nodes.
 type link struct {
 	Drop      float64       `json:"drop"`
 	Duplicate float64       `json:"duplicate"`
@@ -123,7 +127,7 @@ func (l link) check() error {
 	return nil
 }
 
-// reload reads the file again if it is time to. The caller holds the lock.
+// reload reads the file again if the last read is at least reloadEvery old. The caller holds the lock.
 func (r *Rules) reload() {
 	if time.Since(r.lastReload) < reloadEvery {
 		return
@@ -139,7 +143,7 @@ func (r *Rules) reload() {
 	}
 }
 
-// name returns the node with that address, or "". The caller holds the lock.
+// name returns the name of the node at addr, or "" if it is unknown. The caller holds the lock.
 func (r *Rules) name(addr string) string {
 	if name, ok := r.peers[addr]; ok {
 		return name
@@ -151,8 +155,8 @@ func (r *Rules) name(addr string) string {
 	return r.peers[host]
 }
 
-// copies returns the delay of each copy of a packet that arrives. If it is
-// lost, there is none.
+// copies decides what happens to one packet that is sent to addr. It returns one delay for each copy that arrives:
+// none for a lost packet, and two for a duplicated packet.
 func (r *Rules) copies(addr string) []time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -174,7 +178,7 @@ func (r *Rules) copies(addr string) []time.Duration {
 // maxCopyDelay is how much later a second copy may arrive.
 const maxCopyDelay = 50 * time.Millisecond
 
-// chance is true with that probability. It draws no random number for 0 and 1.
+// chance returns true with the probability part. It draws no random number if part is 0 or 1.
 func (r *Rules) chance(part float64) bool {
 	return part >= 1 || part > 0 && r.random.Float64() < part
 }
@@ -199,18 +203,18 @@ const (
 	stepConnect streamStep = iota // needs both directions
 	stepSend
 	stepReceive
-	stepContinue // read more of an answer
+	stepContinue // read more of an answer whose first part has already been delayed
 )
 
-// streamDelay returns how long a step takes. ok is false if nothing gets
-// through.
+// streamDelay returns how long the step t of a TCP connection to addr takes. ok is false if all packets are lost in
+// either direction.
 func (r *Rules) streamDelay(addr string, t streamStep) (d time.Duration, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.reload()
 	name := r.name(addr)
 	to, from := r.outgoing[name], r.incoming[name]
-	if to.Drop >= 1 || from.Drop >= 1 { // without acknowledgements TCP stops too
+	if to.Drop >= 1 || from.Drop >= 1 { // TCP also stops if only its acknowledgements are lost
 		return 0, false
 	}
 	switch t {
@@ -224,8 +228,8 @@ func (r *Rules) streamDelay(addr string, t streamStep) (d time.Duration, ok bool
 	return d, true
 }
 
-// oneWayDelay is the delay of one direction, with retransmissions. The caller
-// holds the lock.
+// oneWayDelay returns how long TCP needs to get data through the link l, including up to six retransmissions. again
+// is the wait before the first retransmission. The caller holds the lock.
 func (r *Rules) oneWayDelay(l link, again time.Duration) time.Duration {
 	d := r.delay(l)
 	for range 6 {

@@ -10,10 +10,16 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// This file finds the schedules and limits that would come into force with a file. They may be those
-// of another node, which the old file has displaced.
+// Before an operator deploys a configuration file, "kelpie config check --connect" shows how the file would change
+// the schedules and queue limits that are stored in Redis. removals.go finds those that would be removed or
+// changed. This file finds those that would come into force, so that no job begins to run by surprise.
+//
+// They need not come from the checked file. Suppose that the files of nodes A and B both declare the schedule
+// "nightly", at different times, and that A's version is stored because A's file is newer. If A's new file no
+// longer has that schedule, B's version can take its place.
 
-// inForce returns the nodes whose files would count, the newest first.
+// inForce returns the nodes whose files would decide the app's schedules and limits, the newest file first. For a
+// named app, only the newest file counts. If the files name no app, the files of all live nodes count.
 func (p *preview) inForce() []queue.NodeInfo {
 	nodes := scheduler.NodesOf(p.self.App, append([]queue.NodeInfo{p.self}, p.others...))
 	if scheduler.IsUnnamed(p.self.App) {
@@ -24,7 +30,8 @@ func (p *preview) inForce() []queue.NodeInfo {
 
 func (p *preview) isSelf(n queue.NodeInfo) bool { return n.Name == p.self.Name }
 
-// bringsIn returns the warning for something that a node declares. old is what it replaces, or "".
+// bringsIn returns the warning that what, which the node by declares, would come into force. old describes what it
+// would replace, or is "".
 func (p *preview) bringsIn(what, old string, by queue.NodeInfo) string {
 	text := p.subject + " would bring into force " + what
 	if old != "" {
@@ -36,7 +43,9 @@ func (p *preview) bringsIn(what, old string, by queue.NodeInfo) string {
 	return text
 }
 
-// comingSchedules returns warnings, and the names of the stored schedules that another node would replace.
+// comingSchedules returns a warning for each schedule that would be new, and for each stored schedule that another
+// node's version would replace. replaced contains the names of the latter. own lists the schedules of the checked
+// file.
 func (p *preview) comingSchedules(stored map[string]schedulestore.ScheduleRecord, own []schedulestore.ScheduleDefinition, sets *scheduler.Checker) (warnings []string, replaced map[string]bool) {
 	seen, replaced := map[string]bool{}, map[string]bool{}
 	for _, n := range p.inForce() {
@@ -61,19 +70,21 @@ func (p *preview) comingSchedules(stored map[string]schedulestore.ScheduleRecord
 	return warnings, replaced
 }
 
-// limitKey names a setting of a queue.
+// limitKey names one limit of one queue, such as the rate of the queue mail.
 type limitKey struct{ queue, setting string }
 
 // declared is the stored value of a limit, with the app that has declared it.
 type declared struct{ value, app string }
 
+// of returns the value that the node n declares for this limit, or "".
 func (l limitKey) of(n queue.NodeInfo) string { return n.Limits[l.queue][l.setting] }
 
+// with describes the limit for a warning, as in "rate 50/s of queue mail".
 func (l limitKey) with(value string) string {
 	return fmt.Sprintf("%s %s of queue %s", l.setting, value, l.queue)
 }
 
-// comingLimits is comingSchedules for limits.
+// comingLimits does for the limits of queues what comingSchedules does for schedules.
 func (p *preview) comingLimits(stored map[limitKey]declared) (warnings []string, replaced map[limitKey]bool) {
 	seen, replaced := map[limitKey]bool{}, map[limitKey]bool{}
 	for _, n := range p.inForce() {

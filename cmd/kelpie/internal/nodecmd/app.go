@@ -12,7 +12,13 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// appSettings returns the settings without a flag, for "kelpie config print".
+// Most settings of a node are flags, so "kelpie config print" and "kelpie config example" generate their text from
+// the flags. Three settings exist only in the configuration file: the schedules, the limits of queues, and the app,
+// which is the name of the application that owns them. This file supplies what the two commands show for these
+// three.
+
+// appSettings returns the app, the schedules and the limits as rows for "kelpie config print". It returns nil if
+// the file has none of them.
 func appSettings(c node.Config) []settingView {
 	if c.App == "" {
 		return nil
@@ -29,6 +35,7 @@ func appSettings(c node.Config) []settingView {
 	return all
 }
 
+// exampleApp is the last section of the file that "kelpie config example" prints.
 var exampleApp = `
 
 ## Schedules and limits

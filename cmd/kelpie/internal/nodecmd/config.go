@@ -18,6 +18,13 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/nodecontrol"
 )
 
+// An operator wants to know that a configuration works before restarting a node with it. "kelpie config check"
+// lists the faults, and "kelpie config print" shows each setting with its source. Both build a node with the same
+// code as "kelpie node", but do not start it, so they cannot disagree with a real start.
+//
+// "kelpie config example" prints a commented configuration file. Its comments are generated from the help texts of
+// the flags, so each setting is explained in only one place.
+
 // NewConfig returns "kelpie config".
 func NewConfig() *cobra.Command {
 	return cli.Group(&cobra.Command{
@@ -92,7 +99,8 @@ func checkConfig(cmd *cobra.Command, out *cli.Output, file string, connect bool)
 	}
 	if err == nil && connect {
 		err = f.probe(cmd.Context(), p)
-		if p.File != nil && (err == nil || cli.CodeOf(err) == cli.ExitFailed) { // another process uses the ports
+		// ExitFailed means only that another process uses the ports
+		if p.File != nil && (err == nil || cli.CodeOf(err) == cli.ExitFailed) {
 			f.warnOfRemovals(cmd.Context(), cmd.ErrOrStderr())
 		}
 	}
@@ -116,7 +124,8 @@ func checkConfig(cmd *cobra.Command, out *cli.Output, file string, connect bool)
 	return cli.Printed(err)
 }
 
-// okText says that all is well, and what was checked.
+// okText returns the message for a valid configuration. If no file was found, the message says so, because a plain
+// "ok" would suggest that a file was checked.
 func okText(flags *pflag.FlagSet, file *config.File) string {
 	if file != nil {
 		return "ok"
@@ -130,7 +139,8 @@ func okText(flags *pflag.FlagSet, file *config.File) string {
 	return "ok (no file, " + cli.Plural(n, "setting", "settings") + " from the environment)"
 }
 
-// probe tries Redis and the ports. The exit code is that of the first fault.
+// probe tries to reach Redis and to bind the node's ports. The error lists all faults, and has the exit code of the
+// first.
 func (f *Flags) probe(ctx context.Context, p Parts) error {
 	faults := cli.Map(nodecontrol.Of(p.node).Probe(ctx), f.Explain)
 	if len(faults) == 0 {
@@ -139,7 +149,8 @@ func (f *Flags) probe(ctx context.Context, p Parts) error {
 	return cli.Errorf(cli.CodeOf(faults[0]), cli.HintOf(faults[0]), "%s", errors.Join(faults...))
 }
 
-// buildAgain builds a node from arguments, the environment and a file, as its start does.
+// buildAgain builds a node from the arguments args, the environment and a configuration file, exactly as "kelpie
+// node" does, but does not start it. It uses a fresh set of flags, so a running node can also call it for a reload.
 func buildAgain(root *cobra.Command, args []string, file string) (flags *pflag.FlagSet, f *Flags, p Parts, err error) {
 	cmd, f := nodeCommand()
 	if err = cmd.ParseFlags(args); err == nil {
@@ -152,8 +163,8 @@ func buildAgain(root *cobra.Command, args []string, file string) (flags *pflag.F
 	return cmd.Flags(), f, p, err
 }
 
-// checkReadable refuses a configuration file that this user may not read. A node ignores
-// it, but a command about the configuration cannot.
+// checkReadable returns an error if this user may not read the configuration file. A node ignores such a file with
+// a warning, but a command that reports on the configuration would then give a misleading answer.
 func (f *Flags) checkReadable() error {
 	if f.UnreadableConfig == "" {
 		return nil
@@ -161,7 +172,7 @@ func (f *Flags) checkReadable() error {
 	return cli.Errorf(cli.ExitConfig, "sudo, or --config off", "%s: permission denied", f.UnreadableConfig)
 }
 
-// settingView is the JSON of a setting.
+// settingView is one row of "kelpie config print".
 type settingView struct {
 	Setting string `json:"setting"`
 	Value   string `json:"value"` // "..." for a secret
@@ -208,7 +219,7 @@ for a secret), from}.`,
 	return cmd
 }
 
-// shown is the value of a flag, or ... for a secret.
+// shown returns the value of a flag for printing, or "..." if the value is a secret.
 func shown(f *pflag.Flag) string {
 	if s, ok := f.Value.(cli.SecretValue); ok && s.Secret() != "" && f.Value.String() == "" {
 		return "..."
@@ -236,13 +247,14 @@ systemd service needs.`,
 	return cmd
 }
 
-// configSection is a part of the example and of the reference.
+// configSection is a titled group of settings in the example file. A test checks that each setting is in exactly
+// one section.
 type configSection struct {
 	title   string
 	samples []sample
 }
 
-// sample is an example value of a setting, "" for its default.
+// sample is a setting with its value in the example file. If value is "", the example shows the default.
 type sample struct{ flag, value string }
 
 var configSections = []configSection{
@@ -285,9 +297,11 @@ const exampleHead = `# The configuration of a Kelpie node. A setting that is a c
 # file:PATH, or cred:NAME for a credential of the systemd unit, or else in /etc/credstore.
 `
 
-// exampleConfig is a configuration file that explains every setting. instance is the name of
-// one of several nodes on a machine. It enables only settings that the last release knows,
-// because a downgrade of the package keeps an edited file.
+// exampleConfig returns a configuration file that explains every setting. instance is the name of one of several
+// nodes on a machine, or "".
+//
+// Almost all settings are commented out. The few that are enabled must be known to the previous release too,
+// because an edited file stays in place when the package is downgraded.
 func exampleConfig(instance string) string {
 	enabled := map[string]string{"http": "127.0.0.1:9746", "state-dir": "/var/lib/kelpie"}
 	if instance != "" {
@@ -314,7 +328,8 @@ func exampleConfig(instance string) string {
 	return b.String() + exampleApp
 }
 
-// instanceName is the name of an instance that is unique among all machines.
+// instanceName returns the node name HOST-INSTANCE, which differs from the name of the same instance on another
+// machine.
 func instanceName(instance string) string {
 	host, _ := os.Hostname()
 	host, _, _ = strings.Cut(host, ".")
@@ -327,7 +342,8 @@ func instanceName(instance string) string {
 // forCommandLine finds the parts of the help of a flag that concern only the command line.
 var forCommandLine = regexp.MustCompile(`; repeatable|[.;] [Bb]etter in [^(]*[a-zA-Z_]`)
 
-// explained returns the help of a flag as a sentence for the file, and its default.
+// explained rewrites the help of a flag as a sentence for the configuration file, and returns the flag's default
+// separately.
 func explained(f *pflag.Flag) (help, def string) {
 	what, help := pflag.UnquoteUsage(f)
 	if strings.Trim(what, "ABCDEFGHIJKLMNOPQRSTUVWXYZ") == "" { // FOLDER, but not HOST:PORT
@@ -342,7 +358,7 @@ func explained(f *pflag.Flag) (help, def string) {
 	return help + ".", cmp.Or(def, "none")
 }
 
-// form says how a value is written.
+// form returns the sentence that tells how the value of a setting is written, or "" if no such sentence is needed.
 func form(f *pflag.Flag) string {
 	switch many, ok := f.Value.(cli.ListValue); {
 	case ok && many.TakesPairs():
@@ -361,6 +377,7 @@ func form(f *pflag.Flag) string {
 	return ""
 }
 
+// reloaded returns the sentence that tells whether a change of the setting needs a restart.
 func reloaded(f *pflag.Flag) string {
 	if why := f.Annotations[reloadKey]; why != nil {
 		return "Can be changed by a reload" + why[0]

@@ -10,13 +10,17 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/jobs"
 )
 
+// "kelpie chaos app" tests a user's application by breaking the nodes that run it. These test nodes should use the
+// user's real configuration file, so that they have the same queues, programs and limits. But they must never reach
+// the real Redis, relay the real outbox or notify anybody. Isolate removes such settings from the file.
+
 // Isolated is a configuration file without the settings that tie a node to its real cluster.
 type Isolated struct {
-	Text     []byte // the file, also without its programs
+	Text     []byte // the file without the ignored settings, and without its programs
 	Prefix   string
 	Table    string              // of the outbox
 	Programs map[string][]string // the program of a kind with its arguments
-	Ignored  []string            // keys
+	Ignored  []string            // the keys of the settings that were removed because they name the real cluster
 }
 
 // tiesToCluster reports whether a setting names a server, an address or a file of the real
@@ -26,8 +30,8 @@ func tiesToCluster(key string) bool {
 		strings.HasPrefix(key, "http") || strings.HasPrefix(key, "gossip") && key != "gossip_preset"
 }
 
-// Isolate reads and checks a configuration file for the nodes of a test. It does not read the
-// secrets of ignored settings.
+// Isolate reads and checks the configuration file at path, and returns the part that the nodes of a test may use.
+// It does not read the secrets to which the ignored settings refer.
 func Isolate(path string) (i Isolated, err error) {
 	file, _, err := config.Find(path)
 	if file == nil {

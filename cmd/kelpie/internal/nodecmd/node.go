@@ -1,5 +1,12 @@
-// Package nodecmd has "kelpie node", which runs a node, and "kelpie config", which checks and
-// explains its settings.
+// Package nodecmd implements "kelpie node", which runs a node for users who write no Go program of their own, and
+// "kelpie config", which checks and explains the node's settings.
+//
+// Package node does the actual work. This package turns flags, environment variables and the configuration file
+// into a node.Config, registers the handlers for webhooks and external programs, and connects the node to signals
+// and systemd.
+//
+// Building a node (Flags.Build) is separate from running it (Flags.run). So "kelpie config check" and a reload can
+// validate a configuration with the same code as a start, without contacting Redis.
 package nodecmd
 
 import (
@@ -108,12 +115,15 @@ func nodeCommand() (*cobra.Command, *Flags) {
 	f.AddGossipFlags(cmd)
 	cmd.Flags().StringVar(&f.chaos, "chaos", "", "`FOLDER` of a chaos run: serve its kind, write its records, apply its link faults")
 	cmd.Flags().StringVar(&f.planted.StuckLoop, "chaos-stuck", "", "`LOOP` of the node that hangs once it has joined")
-	_, _ = cmd.Flags().MarkHidden("chaos"), cmd.Flags().MarkHidden("chaos-stuck") // exist
+	// This cannot fail, because both flags exist.
+	_, _ = cmd.Flags().MarkHidden("chaos"), cmd.Flags().MarkHidden("chaos-stuck")
 	return cmd, f
 }
 
+// run builds the node, and runs it until a signal has stopped it or it has failed.
 func (f *Flags) run(cmd *cobra.Command, _ []string) error {
-	log := cli.NewLog(cmd.ErrOrStderr(), zerolog.TraceLevel) // the global level counts; a reload can change it
+	// Filter only by the global level, which a reload can change.
+	log := cli.NewLog(cmd.ErrOrStderr(), zerolog.TraceLevel)
 	abort := NewAbortSignal()
 	supervisor := systemd.Supervisor(log)
 	if supervisor != nil {
@@ -168,11 +178,12 @@ func StartTraces(log zerolog.Logger) (stop func()) {
 	return otlp.Start(otlp.Options{Version: cli.Build().Version, Retry: true, Warn: func(text string) { log.Warn().Msg(text) }})
 }
 
-// chaosLinks is the file of a chaos run with the faults of the gossip between nodes.
+// chaosLinks is the file in which a chaos run (a test that injects faults) describes the packet loss and the delays
+// between nodes. See package faulty.
 const chaosLinks = "links.json"
 
-// serveChaos lets the node run the jobs of a chaos run. These enqueue other jobs over a
-// connection of their own. end is called after the last job.
+// serveChaos registers the handlers for the test jobs of a chaos run. These jobs enqueue further jobs, for which
+// they get their own connection to Redis. Call end after the last job.
 func (f *Flags) serveChaos(n *node.Node) (end func(), err error) {
 	if f.Config.Name == "" {
 		return nil, cli.Usagef("--chaos needs --name: the records of the run use it")
@@ -199,8 +210,8 @@ func (f *Flags) serveChaos(n *node.Node) (end func(), err error) {
 
 // Parts holds a node that is built but not started, with its handlers.
 type Parts struct {
-	File     *config.File // nil: there is none
-	Warnings []string     // about settings with which the node starts all the same
+	File     *config.File // nil if there is no configuration file
+	Warnings []string     // about doubtful settings that do not prevent the start
 	node     *node.Node
 	closers  []io.Closer // its handlers
 	later    *laterHandlers
@@ -213,8 +224,8 @@ func (p Parts) Close() {
 	}
 }
 
-// Build makes a node from the command line, the environment and the configuration file. Its
-// error has all faults in them. It only reads files and looks for programs.
+// Build creates a node from the command line, the environment and the configuration file, without starting it. The
+// error lists all faults that were found. Build only reads files and looks for programs, and opens no connection.
 func (f *Flags) Build(flags *pflag.FlagSet, log zerolog.Logger) (p Parts, err error) {
 	if p.File, f.UnreadableConfig, err = config.Find(f.ConfigFile); err != nil {
 		return p, err
@@ -265,7 +276,8 @@ func (f *Flags) build(p *Parts, log zerolog.Logger) (conflicts []config.Conflict
 	var err error
 	if p.node, err = node.New(*c); err != nil {
 		conflicts = append(conflicts, conflictsOf(err)...)
-		p.node, _ = node.New(node.Config{Redis: connect.DefaultURL, KindMax: c.KindMax}) // to check its kinds
+		// Use a stand-in node, so that the handlers can still be checked.
+		p.node, _ = node.New(node.Config{Redis: connect.DefaultURL, KindMax: c.KindMax})
 	}
 	conflicts = append(conflicts, conflictsOf(nodecontrol.Of(p.node).PlantFaults(f.planted))...)
 	f.webhook.Version, f.webhook.Logger = c.Version, logbridge.Wrap(log)
@@ -277,13 +289,14 @@ func (f *Flags) build(p *Parts, log zerolog.Logger) (conflicts []config.Conflict
 	}
 	node.Handle(p.node, webhook.Kind, hooks.Deliver)
 	conflicts = append(conflicts, f.command.serve(p, log)...)
-	if f.chaos != "" { // its handler is added later
+	if f.chaos != "" { // the handler of the chaos jobs is added later, so Check must wait
 		return conflicts
 	}
 	return append(conflicts, conflictsOf(p.node.Check())...)
 }
 
-// checkFiles checks the files that the settings of a node name.
+// checkFiles checks the files that the settings name: those in the address of Redis, the gossip keys, the API
+// tokens and the TLS certificate.
 func (f *Flags) checkFiles(flags *pflag.FlagSet, p Parts) error {
 	var wrong []config.Conflict
 	if rdb, err := queue.Open(string(f.Redis)); err != nil {
@@ -309,7 +322,7 @@ func (f *Flags) checkFiles(flags *pflag.FlagSet, p Parts) error {
 	return p.File.Errors(flags, wrong)
 }
 
-// otherFlags are the flags of those fields of node.Config that have another name.
+// otherFlags maps a field of node.Config to its flag, if the flag is not simply the field's name in lower case.
 var otherFlags = map[string]string{
 	"Advertise": "gossip-advertise", "DrainTimeout": "drain-timeout", "GossipKeyFile": "gossip-key-file", "GossipKeys": "gossip-key",
 	"HTTPCert": "http-cert", "HTTPKey": "http-key", "HTTPOpen": "http-open", "HTTPOrigins": "http-origins", "HTTPTokens": "http-tokens",
@@ -319,7 +332,8 @@ var otherFlags = map[string]string{
 
 func flagOf(field string) string { return cmp.Or(otherFlags[field], strings.ToLower(field)) }
 
-// conflictsOf returns the faults of a node's configuration, with their flags.
+// conflictsOf converts the faults in a node.ConfigError, which name fields of node.Config, into conflicts that name
+// flags. So a message can point to the flag or the line of the file that the user must change.
 func conflictsOf(err error) (all []config.Conflict) {
 	var c *node.ConfigError
 	if !errors.As(err, &c) {
@@ -328,7 +342,7 @@ func conflictsOf(err error) (all []config.Conflict) {
 	for _, fault := range c.Faults {
 		m := config.NewConflict(&node.ConfigError{Faults: []node.Fault{fault}}, cli.Map(fault.Fields, flagOf)...)
 		if len(fault.Fields) == 0 || fault.Fields[0] == "KindMax" || fault.Fields[0] == "Breaker" {
-			m.Flags = append(m.Flags, "command") // it adds all handlers but one
+			m.Flags = append(m.Flags, "command") // all handlers except the one for webhooks come from --command
 		}
 		all = append(all, m)
 	}

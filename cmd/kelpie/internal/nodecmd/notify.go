@@ -10,7 +10,11 @@ import (
 	notices "github.com/kelpiehq/kelpie/internal/ops/notifier"
 )
 
-// notifyFlag is the flag --notify or --notify-alive. It shows a kind, but no URL.
+// A node can tell people about problems. --notify names a URL that receives a message, or a kind of job that gets
+// the message as its payload. --notify-alive names the URL of an outside monitor. Such a URL is a secret, so these
+// flags need their own type, which keeps the URL out of the help and of "kelpie config print".
+
+// notifyFlag is the value of --notify or --notify-alive. String returns the name of a kind, but hides a URL.
 type notifyFlag struct {
 	target  *string
 	accepts string // for the help
@@ -36,7 +40,8 @@ func (f notifyFlag) Set(s string) error {
 	return err
 }
 
-// notifyWarnings finds a kind without a program, which may be misspelt. The node logs that itself.
+// notifyWarnings warns if --notify names a kind for which this node has no handler, because the kind may be
+// misspelt. The warning is for "kelpie config check". A running node logs its own.
 func (f *Flags) notifyWarnings(flags *pflag.FlagSet) []string {
 	if t := notices.Target(f.Config.Notify); t == "" || t.IsURL() || slices.Contains(f.command.kinds(), t.Kind()) {
 		return nil

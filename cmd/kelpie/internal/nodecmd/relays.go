@@ -12,8 +12,12 @@ import (
 	"github.com/kelpiehq/kelpie/queue/outbox"
 )
 
-// AddRelays gives the node a relay for each outbox. Call closeAll after the node has ended. It
-// is no part of Build, which also makes nodes that never run.
+// AddRelays makes the node relay each outbox that --outbox names. An outbox is a table in an application's
+// database, into which the application inserts jobs within its own transactions. A relay turns the committed rows
+// into jobs in Redis. The relays run together with the node, and closeAll closes their databases after the node has
+// ended.
+//
+// This is separate from Build, because Build also creates nodes that are only checked and never run.
 func AddRelays(n *node.Node, s *outboxcmd.Settings, log zerolog.Logger) (closeAll func(), err error) {
 	boxes, closeAll, err := s.Open()
 	if err != nil {

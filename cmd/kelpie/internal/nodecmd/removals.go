@@ -20,8 +20,17 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// warnOfRemovals lists the schedules and limits that this machine's node would remove with the file,
-// those of other live nodes that it would replace, and those that would come into force.
+// A configuration file can declare schedules and queue limits, and Redis is then made to match the file. So a file
+// that lacks a schedule by mistake silently removes that schedule. To catch this before a deploy, "kelpie config
+// check --connect" compares the file with what is stored, and prints warnings such as "this file would remove
+// schedule nightly". It changes nothing in Redis.
+//
+// The answer also depends on the other live nodes of the same app, which is the name of the application that owns
+// the schedules and limits. Something that this file lacks can stay because the file of another node still declares
+// it. additions.go finds what would newly come into force.
+
+// warnOfRemovals prints a warning for each schedule and limit that would be removed, replaced or brought into force
+// if this machine's node used the file.
 func (f *Flags) warnOfRemovals(ctx context.Context, w io.Writer) {
 	warnings, err := f.removals(ctx, cmp.Or(f.Config.Name, store.DefaultNodeName(f.Config.Instance)))
 	if err != nil {
@@ -32,6 +41,9 @@ func (f *Flags) warnOfRemovals(ctx context.Context, w io.Writer) {
 	}
 }
 
+// removals returns those warnings. name is the name of the node that would use the file. If the file declares no
+// app, but the running node with that name has one, the warnings are about a reload, which would remove the
+// schedules and limits of that app.
 func (f *Flags) removals(ctx context.Context, name string) (warnings []string, err error) {
 	c, closeAll, err := f.Dial()
 	if err != nil {
@@ -57,7 +69,7 @@ func (f *Flags) removals(ctx context.Context, name string) (warnings []string, e
 		own = append(own, d)
 	}
 	p.self.ScheduleSet = schedulestore.NewScheduleSet(p.self.App, own).ID
-	p.self.Limits, _ = limits.NewSet(f.Config.Limits) // the same
+	p.self.Limits, _ = limits.NewSet(f.Config.Limits) // cannot fail either
 	p.others = scheduler.NodesOf(p.self.App, slices.DeleteFunc(nodes, replaced))
 	if differ := scheduler.FilesDiffer(p.self, p.others); differ != "" {
 		p.warnings = append(p.warnings, differ+"; "+scheduler.AdviceApps)
@@ -66,13 +78,13 @@ func (f *Flags) removals(ctx context.Context, name string) (warnings []string, e
 	return slices.Concat(p.warnings, p.coming, unserved), err
 }
 
-// unservedSchedules names the schedules of the file whose jobs neither this node nor another live one would
-// take. The name of their queue or kind may be misspelt.
+// unservedSchedules returns a warning for each schedule in the file whose jobs no live node or worker would run,
+// not even this node with the new file. The name of the schedule's queue or kind may be misspelt.
 func (f *Flags) unservedSchedules(nodes []queue.NodeInfo, name string) (warnings []string) {
 	settings := f.Config.Settings()
 	others := slices.Clone(nodes)
 	for i, n := range others {
-		if n.Name == name { // only its pull workers stay
+		if n.Name == name { // the new file replaces this node's handlers, so only its pull workers still count
 			others[i].Kinds = []string{webhook.Kind.Name()}
 		}
 	}
@@ -90,18 +102,20 @@ func (f *Flags) unservedSchedules(nodes []queue.NodeInfo, name string) (warnings
 	return warnings
 }
 
-// preview finds the stored schedules and limits of an app that a file lacks or changes, and the new ones.
+// preview compares a configuration file with the stored schedules and limits of its app, and collects the warnings.
 type preview struct {
 	store    *store.Store
-	subject  string           // of each warning
-	self     queue.NodeInfo   // the node with that file
+	subject  string           // how each warning begins, such as "this file"
+	self     queue.NodeInfo   // the node as it would be with the checked file
 	others   []queue.NodeInfo // the other live nodes of its app, the newest first
 	warnings []string
-	coming   []string // the warnings of what would come into force
+	coming   []string // the warnings about what would come into force
 }
 
 func (p *preview) owns(app string) bool { return scheduler.AppOf(app) == scheduler.AppOf(p.self.App) }
 
+// add warns that the file lacks something that is stored. The warning says whether it would be removed, or would
+// stay because another node declares it. declares reports whether a node does so.
 func (p *preview) add(what string, declares func(queue.NodeInfo) bool) {
 	text := p.subject + " would remove " + what
 	if i := slices.IndexFunc(p.others, declares); i >= 0 && (scheduler.IsUnnamed(p.self.App) || p.yieldsTo(p.others[i])) {
@@ -110,9 +124,11 @@ func (p *preview) add(what string, declares func(queue.NodeInfo) bool) {
 	p.warnings = append(p.warnings, text)
 }
 
+// yieldsTo reports whether the file of the node n counts as newer than the checked file, and therefore wins.
 func (p *preview) yieldsTo(n queue.NodeInfo) bool { return scheduler.NewestFirst(n, p.self) < 0 }
 
-// addChange warns that the file has a new value.
+// addChange warns that the file gives a stored schedule or limit a new value. The warning says whether the value
+// would take effect, or would lose against the newer file of another node.
 func (p *preview) addChange(what, value string, declares func(queue.NodeInfo) bool) {
 	i := slices.IndexFunc(p.others, declares)
 	if i < 0 {
@@ -129,7 +145,7 @@ func (p *preview) addChange(what, value string, declares func(queue.NodeInfo) bo
 }
 
 func isSameSchedule(a, b schedulestore.ScheduleDefinition) bool {
-	if len(a.Payload)+len(b.Payload) == 0 { // one may be nil
+	if len(a.Payload)+len(b.Payload) == 0 { // DeepEqual would tell a nil payload from an empty one
 		a.Payload = b.Payload
 	}
 	return reflect.DeepEqual(a, b)

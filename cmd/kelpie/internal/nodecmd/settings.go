@@ -24,7 +24,12 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Flags are the settings of a node.
+// Each setting of "kelpie node" is defined once, as a flag. Its environment variable, its key in the configuration
+// file and its explanation in "kelpie config example" are all derived from that flag. The only exceptions are the
+// app, its schedules and its limits (see app.go). The parsers below check each value by itself. Settings that
+// contradict each other are found later, by Flags.Build.
+
+// Flags holds the settings of a node, wherever they came from.
 type Flags struct {
 	connect.Connection
 	Config   node.Config
@@ -37,11 +42,11 @@ type Flags struct {
 	level    zerolog.Level
 	chaos    string
 	planted  nodecontrol.Faults
-	root     *cobra.Command // has all commands; nil: the command of these flags is below it
+	root     *cobra.Command // the root of all commands; if it is nil, Cmd.Root() is used
 }
 
-// reloadKey annotates flags that a running node applies when its file changes. The value
-// says which changes need a restart all the same.
+// reloadKey is the annotation of the flags that a running node applies when it reloads its file. The annotation's
+// value is a remark on the changes that still need a restart, or "".
 const reloadKey = "kelpie-reload"
 
 // AddWorkFlags adds the flags that say which jobs the node runs, and how.
@@ -177,8 +182,9 @@ func parseNetwork(s string) (netip.Prefix, error) {
 	return p, nil
 }
 
-// parseGossipKey refuses a comma, which only a file or a credential can have: the node would
-// take two keys for one passphrase, and lose the others.
+// parseGossipKey checks one gossip key. The flag splits its value at commas, so a comma can only come from a file
+// or a credential that lists several keys. Such a text is refused, because the node would treat it as a single
+// passphrase, and could no longer gossip with the other nodes.
 func parseGossipKey(s string) (string, error) {
 	if strings.Contains(s, ",") {
 		return "", errors.New("must be one key, without a comma; --gossip-key-file names a file with several")
@@ -186,8 +192,8 @@ func parseGossipKey(s string) (string, error) {
 	return s, gossipconf.CheckKey(s)
 }
 
-// parseHookSecret reads a secret that signs webhooks, or HOST=SECRET for one receiver. The
-// secret can be a reference.
+// parseHookSecret parses a secret that signs webhooks, or HOST=SECRET for one receiver. The secret can also be a
+// reference, such as file:PATH or cred:NAME.
 func parseHookSecret(s string) (string, error) {
 	parse := config.ParseSecret(cli.ParseText("a secret"))
 	host, secret, found := CutHookHost(s)
@@ -209,7 +215,8 @@ func parseHoldHost(s string) (string, error) {
 	return s, cli.Rule(err)
 }
 
-// limit is NAME=N: how many jobs of a queue or a kind the node runs at a time.
+// limit is a parsed NAME=N of --queue-max or --kind-max: the most jobs of a queue or a kind that the node runs at a
+// time.
 type limit struct {
 	name string
 	most int
@@ -229,7 +236,7 @@ func parseLimit(what string) func(string) (limit, error) {
 	}
 }
 
-// breakerSetting is KIND=MODE.
+// breakerSetting is a parsed KIND=MODE of --breaker.
 type breakerSetting struct {
 	kind string
 	mode node.BreakerMode
@@ -250,8 +257,8 @@ func parseBreaker(s string) (breakerSetting, error) {
 	return breakerSetting{kind, mode}, nil
 }
 
-// applyLimits puts --queue-max, --kind-max and --breaker into the configuration. Of a name that is
-// given twice the last value counts. The limit of a queue that is not served is a conflict.
+// applyLimits copies --queue-max, --kind-max and --breaker into f.Config. If a name is given twice, the last value
+// counts. A limit for a queue that the node does not serve is returned as a conflict.
 func (f *Flags) applyLimits() (wrong []config.Conflict) {
 	c := &f.Config
 	if len(f.queueMax) > 0 && len(c.Queues) == 0 {

@@ -23,16 +23,20 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// The signals of a node:
+// Operators and systemd control a running node with signals. A signal must not simply end the process, because its
+// running jobs would then count as crashed. So the signals have these meanings:
 //
-//	SIGTERM, SIGINT    first: drain; second: return jobs at once; third: the default, which ends the process
-//	SIGHUP             read the configuration file again; without a file only a line in the log; in a terminal drain, since the terminal has closed
-//	SIGUSR1, SIGUSR2   a line in the log; their default would end the process
-//	SIGQUIT            the default: all stacks on stderr, exit 2; the jobs are recovered as after a kill
+//   - The first SIGTERM or SIGINT drains the node: it takes no new jobs, and lets the running jobs finish. The
+//     second returns the running jobs to their queues at once. The third ends the process.
+//   - SIGHUP reloads the configuration file (see reloader), or is only logged if there is no file. For a node in a
+//     terminal, SIGHUP means that the terminal has closed, so the node drains.
+//   - SIGUSR1 and SIGUSR2 are only logged. Their default action would end the process.
+//   - SIGQUIT keeps Go's default: it prints all stacks and exits with 2. The jobs are recovered as after a kill.
 //
-// Until the node has read its command line all have their defaults: it has no jobs yet.
+// Until the node has read its settings, all signals have their default action. That is safe, because the node has
+// no jobs yet.
 
-// AbortSignal is closed by the second signal.
+// AbortSignal tells the node to stop waiting for its running jobs. The second SIGINT or SIGTERM closes its channel.
 type AbortSignal struct {
 	Closed chan struct{}
 	Signal os.Signal // set before Closed is closed
@@ -41,8 +45,8 @@ type AbortSignal struct {
 // NewAbortSignal returns an AbortSignal that has not fired.
 func NewAbortSignal() *AbortSignal { return &AbortSignal{Closed: make(chan struct{})} }
 
-// sameSignal is the window in which repeated signals count as one: timeout(1) and some
-// shells signal a process and then its group.
+// sameSignal is the time within which repeated signals count as one. The command timeout and some shells signal a
+// process and then its group, which must not count as a second signal.
 const sameSignal = 100 * time.Millisecond
 
 // drainSignal handles the signals of a node.
@@ -50,13 +54,14 @@ type drainSignal struct {
 	log      zerolog.Logger
 	terminal bool // stderr is a terminal, and the node ends with it
 	drain    func()
-	reload   func() error // logs its errors itself; nil: there is no file
+	reload   func() error // logs its own errors; nil if there is no configuration file
 	abort    *AbortSignal
 	signals  chan os.Signal
 }
 
-// DrainOnSignal returns a context that the first SIGINT or SIGTERM cancels. The second one
-// closes a, and after it both have their default effect. SIGHUP calls reload, if not nil.
+// DrainOnSignal returns a context that the first SIGINT or SIGTERM cancels. The second such signal closes a.Closed,
+// and after that both signals have their default action again. SIGHUP calls reload, unless reload is nil. Call
+// release after the node has ended.
 func DrainOnSignal(parent context.Context, log zerolog.Logger, terminal bool, a *AbortSignal, reload func() error) (ctx context.Context, release func()) {
 	ctx, cancel := context.WithCancel(parent)
 	nohup := signal.Ignored(syscall.SIGHUP)
@@ -112,7 +117,8 @@ func (s *drainSignal) ends(got os.Signal) bool {
 	return got == os.Interrupt || got == syscall.SIGTERM || got == syscall.SIGHUP && s.terminal
 }
 
-// dropSame drops signals that count as the last one.
+// dropSame discards all signals that arrive within sameSignal, because they repeat the signal that was just
+// handled.
 func (s *drainSignal) dropSame(ctx context.Context) {
 	over := time.After(sameSignal)
 	for {
@@ -126,7 +132,8 @@ func (s *drainSignal) dropSame(ctx context.Context) {
 	}
 }
 
-// reloader applies changes of the configuration file to a running node.
+// reloader applies changes of the configuration file to a running node. It remembers the settings that are in
+// force, so that it can log what has changed, and what needs a restart.
 type reloader struct {
 	root *cobra.Command
 	args []string // of the command
@@ -140,8 +147,8 @@ type reloader struct {
 	now      node.Settings     // in force
 	values   map[string]string // of all settings in force
 
-	servesPulls bool // so that it has breakers of any kind
-	hasContent  bool // the file in force is not empty
+	servesPulls bool // the node can serve pull workers, so it accepts a breaker setting for any kind
+	hasContent  bool // the file in force is not empty, so a reload of an empty file is refused
 
 	app       string
 	schedules []queue.Schedule
@@ -174,8 +181,9 @@ func valueOf(f *pflag.Flag) string {
 	return f.Value.String()
 }
 
-// reload reads all settings again, as a start does. If there is any fault nothing changes.
-// It logs the faults, or which settings have changed and which need a restart.
+// reload reads all settings again, as a start does, and applies them. If the configuration has any fault, nothing
+// changes and the faults are logged. Otherwise it logs which settings have changed, and which need a restart. It
+// also leaves a short answer in the state directory for the sender of the signal.
 func (r *reloader) reload() error {
 	var answer config.Reloaded
 	defer func() { answer.Leave(os.Getenv("STATE_DIRECTORY")) }()
@@ -192,7 +200,7 @@ func (r *reloader) reload() error {
 		next, needRestart = r.applicable(f.Config, f.command.kinds())
 		err = r.reloadNode(next, &f.command)
 	}
-	app := cmp.Or(f.Config.App, r.app) // a file that has lost its app too removes its schedules and limits
+	app := cmp.Or(f.Config.App, r.app) // if the file has lost its app, remove that app's schedules and limits
 	if err == nil {
 		err = r.node.ReloadApp(app, f.Config.Revision, f.Config.Schedules, f.Config.Limits)
 	}
@@ -217,7 +225,7 @@ func (r *reloader) reload() error {
 	return nil
 }
 
-// reloadNode applies the settings and the programs together. Running programs go on as they began.
+// reloadNode applies the settings and the new programs together. A program that is already running is not affected.
 func (r *reloader) reloadNode(s node.Settings, next *programs) error {
 	changes, made, err := next.changesSince(r.programs, r.log)
 	if err == nil {
@@ -230,8 +238,9 @@ func (r *reloader) reloadNode(s node.Settings, next *programs) error {
 	return err
 }
 
-// applicable returns the settings that this process can apply, and the flags of which some
-// part needs a restart.
+// applicable returns the part of the new configuration c that a running node can apply, and the flags that it
+// cannot apply completely. For example, a new weight of a queue is applied, but an additional queue needs a
+// restart. kinds lists the kinds for which the node will have handlers.
 func (r *reloader) applicable(c node.Config, kinds []string) (next node.Settings, needRestart []string) {
 	if (c.Workers == node.NoWorkers) != (r.now.Workers == node.NoWorkers) {
 		c.Workers = r.now.Workers
@@ -262,7 +271,7 @@ func (r *reloader) applicable(c node.Config, kinds []string) (next node.Settings
 	return next, needRestart
 }
 
-// queueNames lists the names of queues, in their order only if that matters.
+// queueNames lists the names of queues for a comparison. It sorts them, unless strict makes their order matter.
 func queueNames(queues []node.Queue, strict bool) []string {
 	names := cli.Map(queues, func(q node.Queue) string { return q.Name })
 	if !strict {
@@ -271,8 +280,8 @@ func queueNames(queues []node.Queue, strict bool) []string {
 	return names
 }
 
-// logChanges logs which settings differ from those that were in force. changed has the
-// settings without a flag. It reports whether all are in force now.
+// logChanges logs which settings have changed, and which of them need a restart. changed already lists the changed
+// settings that have no flag. It reports whether all settings of the file are now in force.
 func (r *reloader) logChanges(flags *pflag.FlagSet, changed, needRestart []string) bool {
 	var waiting []string
 	for _, f := range config.Settings(flags) {

@@ -17,6 +17,11 @@ import (
 	"github.com/kelpiehq/kelpie/queue/outbox"
 )
 
+// An outbox is a table in an application's database whose committed rows become jobs. Its owner needs two commands
+// for it. "kelpie outbox schema" prints the SQL that creates the table, because Kelpie never changes a user's
+// schema itself. "kelpie outbox status" shows how many rows are waiting, and why bad rows cannot become jobs. It
+// asks the database directly, so it also works while Redis and all nodes are down.
+
 // New returns "kelpie outbox".
 func New() *cobra.Command {
 	return cli.Group(&cobra.Command{
@@ -33,14 +38,15 @@ These commands need no Redis.`,
 	}, newSchema(), newStatus())
 }
 
-// command has the flags of a command below "kelpie outbox".
+// command holds the flags of a subcommand of "kelpie outbox".
 type command struct {
 	Settings
 	file string
 	json bool
 }
 
-// fromFile reads flags from the configuration of this machine's node.
+// fromFile reads the named settings from the configuration file of this machine's node, so that the user need not
+// repeat them as flags. unreadable is the path of the file if this user may not read it.
 func (c *command) fromFile(cmd *cobra.Command, flags ...string) (unreadable string, err error) {
 	trial := &cobra.Command{}
 	new(Settings).addPlaceFlags(trial)
@@ -178,7 +184,7 @@ func (c *command) status(cmd *cobra.Command, _ []string) error {
 	for _, warning := range total.Warnings {
 		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", warning)
 	}
-	switch err := errors.Join(failed...); { // it has the code and the hint of the first
+	switch err := errors.Join(failed...); { // the joined error has the exit code and the hint of the first
 	case !c.json:
 		return cmp.Or(printStatus(cmd, rows, total), err)
 	case err != nil:
@@ -203,7 +209,7 @@ func (o Outbox) status(ctx context.Context) (outbox.Status, error) {
 	return s, err
 }
 
-// printStatus prints a table of the outboxes, and one of their bad rows.
+// printStatus prints a table of the outboxes. If they have bad rows, a second table lists the errors of those rows.
 func printStatus(cmd *cobra.Command, rows [][]string, total statusView) error {
 	out := cli.NewOutput(cmd, false)
 	l := out.Listing("OUTBOX", "PENDING", "OLDEST", "BAD")

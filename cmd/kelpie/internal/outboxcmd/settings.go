@@ -1,5 +1,9 @@
-// Package outboxcmd has "kelpie outbox", and the settings of outboxes that it shares with
-// "kelpie node", "kelpie dev" and "kelpie doctor".
+// Package outboxcmd implements "kelpie outbox". An outbox is a table in an application's database, into which the
+// application inserts jobs within its own transactions. A relay in a node then moves the committed rows to Redis.
+//
+// "kelpie outbox", "kelpie node", "kelpie dev" and "kelpie doctor" all need to find such tables. So this package
+// also defines the flags that they share, opens the databases that the flags name, and turns the errors of a
+// database into exit codes and hints.
 package outboxcmd
 
 import (
@@ -44,7 +48,7 @@ func (s *Settings) AddDevFlags(cmd *cobra.Command) {
 	cli.CommandLineOnly(cmd, "outbox")
 }
 
-// addPlaceFlags adds the flags that find the outboxes.
+// addPlaceFlags adds --outbox and --outbox-table, which say where the outboxes are.
 func (s *Settings) addPlaceFlags(cmd *cobra.Command) {
 	cmd.Flags().Var(&s.urls, "outbox",
 		"databases with an outbox table, whose rows become jobs: postgres://user:password@host/database, mysql://... or sqlite:///path; repeatable; better in KELPIE_OUTBOX")
@@ -71,7 +75,7 @@ func parseTable(name string) (string, error) {
 	return name, nil
 }
 
-// urlsFlag is the flag --outbox, which is never shown.
+// urlsFlag is the value of --outbox. It is never printed, because a URL can contain a password.
 type urlsFlag struct{ urls, names []string }
 
 func (*urlsFlag) Type() string { return "URLS" }
@@ -85,7 +89,7 @@ func (*urlsFlag) TakesPairs() bool { return false }
 // nextURL finds a comma between two values. Other commas belong to a password or to a list of hosts.
 var nextURL = regexp.MustCompile(`,\s*(?:[a-z][a-z0-9+]*://|file:|cred:)`)
 
-// SplitURLs returns the values in one text of --outbox.
+// SplitURLs splits one value of --outbox into its URLs and references (file: or cred:).
 func SplitURLs(s string) []string {
 	if at := nextURL.FindStringIndex(s); at != nil {
 		return append([]string{s[:at[0]]}, SplitURLs(s[at[0]+1:])...)
@@ -107,7 +111,7 @@ func (f *urlsFlag) add(url string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	_ = d.DB.Close() // it has no connection
+	_ = d.DB.Close() // it was opened only to check the URL, and has not connected
 	if slices.Contains(f.names, d.Name) {
 		return "", fmt.Errorf("%s is given twice", d.Name)
 	}
@@ -115,13 +119,13 @@ func (f *urlsFlag) add(url string) (string, error) {
 	return url, nil
 }
 
-// Outbox is a table in a database.
+// Outbox is an outbox table together with its database.
 type Outbox struct {
 	*databases.Database
 	Table outbox.Table
 }
 
-// Open returns the outboxes without connecting to them. The caller calls closeAll.
+// Open returns the outboxes without connecting to their databases. Call closeAll when they are no longer needed.
 func (s *Settings) Open() (all []Outbox, closeAll func(), err error) {
 	var opened []Outbox
 	closeAll = func() {
@@ -131,7 +135,7 @@ func (s *Settings) Open() (all []Outbox, closeAll func(), err error) {
 	}
 	for _, url := range s.urls.urls {
 		d, err := databases.Open(url)
-		if err != nil { // a file that it names has just changed
+		if err != nil { // the URL was checked before, so a file that it names must have changed
 			closeAll()
 			return nil, nil, cli.Errorf(cli.ExitConfig, "", "outbox: %w", err)
 		}
@@ -143,7 +147,7 @@ func (s *Settings) Open() (all []Outbox, closeAll func(), err error) {
 	return opened, closeAll, nil
 }
 
-// Connect tries the database. Its error has an exit code and a hint.
+// Connect checks that the database is reachable and accepts the login. Its error has an exit code and a hint.
 func (o Outbox) Connect(ctx context.Context) error {
 	err := o.DB.PingContext(ctx)
 	switch parameter := databases.UnknownParameter(err); {
