@@ -16,8 +16,8 @@ import (
 const MaxResult = jobdata.MaxResult
 
 // AwaitRetention is how long the state and the result of a job are kept after its end, if the job has
-// JobOptions.Await and no Retention.
-const AwaitRetention = time.Hour
+// JobOptions.Await and no Retention: one hour.
+const AwaitRetention = jobdata.AwaitRetention
 
 type (
 	// JobProgress is the progress that the handler of an active job has reported with [Job.Progress].

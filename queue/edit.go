@@ -234,7 +234,7 @@ func (r *editor) derive(ctx context.Context, ids []string) ([]string, error) {
 	for i, h := range headers {
 		kind := cmp.Or(r.edit.Kind, h.Kind)
 		if h.Unique != "" && kind != h.Kind {
-			jobs[i] += fmt.Sprintf(" u%s u%s", h.Unique, h.Unique.ForKind(kind))
+			jobs[i] += jobdata.UniqueKeyChange(h.Unique, h.Unique.ForKind(kind))
 		}
 		if kind != weburl.Kind || !strings.HasPrefix(h.Group, jobdata.HostGroup) || h.Order != "" {
 			continue
@@ -244,7 +244,7 @@ func (r *editor) derive(ctx context.Context, ids []string) ([]string, error) {
 			return nil, err
 		}
 		if group := weburl.Regroup(h.Group, old.Payload, r.edit.Payload); group != h.Group {
-			jobs[i] += fmt.Sprintf(" g%s g%s", h.Group, group)
+			jobs[i] += jobdata.GroupChange(h.Group, group)
 		}
 	}
 	return jobs, err

@@ -122,7 +122,7 @@ func (o *JobOptions) checkGroup() error {
 		o.Group = ""
 	}
 	switch {
-	case o.Order != "" && jobdata.OrderLetters[o.Order] == "":
+	case o.Order != "" && o.Order != OrderStrict && o.Order != OrderSkipDead:
 		return fmt.Errorf("order %q: must be strict or skip-dead%w", jobdata.Shorten(string(o.Order), 20), jobdata.BadInput)
 	case o.Order != "" && o.Group == "":
 		return fmt.Errorf("order %s: the job needs a group%w", o.Order, jobdata.BadInput)
@@ -130,15 +130,6 @@ func (o *JobOptions) checkGroup() error {
 		return jobdata.CheckGroup(o.Group)
 	}
 	return nil
-}
-
-// appendGroup appends the header options g and q.
-func (o *JobOptions) appendGroup(b []byte) []byte {
-	b = append(append(b, " g"...), o.Group...)
-	if o.Order != "" {
-		b = append(append(b, " q"...), jobdata.OrderLetters[o.Order]...)
-	}
-	return b
 }
 
 // LimitRate sets the rate limit of a queue: how many attempts may start in a period, on all nodes together. The

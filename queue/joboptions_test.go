@@ -62,11 +62,8 @@ func TestNoJobOptionGetsLost(t *testing.T) {
 			if err := errors.Join(without.prepare(0), with.prepare(0)); err != nil {
 				t.Fatal(err)
 			}
-			switch changed := with.terms() != without.terms(); {
-			case !changed && !notInTerms[field.Name]:
-				t.Error("the option does not reach Redis: add it to terms")
-			case changed && (with.sameTerms(&without) || without.sameTerms(&with)):
-				t.Error("a job gets the option of its neighbour in a batch: add it to sameTerms")
+			if a, b := with.terms(), without.terms(); a.Encode() == b.Encode() && !notInTerms[field.Name] {
+				t.Error("the option does not reach Redis: add it to Request.terms, and to jobdata.Terms and its AppendOptions")
 			}
 
 			only.Group = cmp.Or(only.Group, without.Group)

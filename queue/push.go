@@ -56,8 +56,9 @@ func (l *sender) push(ctx context.Context, r *Request, age int64) (store.Reply, 
 	p.after = appendRecord(p.after[:0], l.seq, age, "O")
 	p.lastSecond = strconv.AppendInt(p.lastSecond[:0], 60*minute+59, 10)
 	p.counter = append(strconv.AppendInt(p.counter[:0], minute, 10), " enqueued"...)
-	p.head = append(r.appendHead(p.head[:0]), ' ')
-	p.tail = append(append(r.appendOptions(p.tail[:0]), '\n'), r.Payload...)
+	terms := r.terms()
+	p.head = append(terms.AppendHead(p.head[:0]), ' ')
+	p.tail = append(append(terms.AppendOptions(p.tail[:0]), '\n'), r.Payload...)
 	var schedule []any
 	switch class := 9 - *r.Priority; {
 	case !r.At.IsZero():

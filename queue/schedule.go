@@ -102,9 +102,6 @@ const (
 	MaxSchedulePayload = 64 << 10
 )
 
-// scheduleRetention is the default Retention of a schedule's job: see scheduled_retention in header.lua.
-const scheduleRetention = 24 * time.Hour
-
 // Must is like Request, but panics if the input cannot be encoded. Use it for Schedule.Job.
 func (k Kind[In]) Must(in In, o ...JobOptions) Request {
 	r, err := k.Request(in, o...)
@@ -138,24 +135,21 @@ func (s Schedule) Definition() (schedulestore.ScheduleDefinition, error) {
 	if err := CheckName("schedule", s.Name); err != nil {
 		return schedulestore.ScheduleDefinition{}, err
 	}
-	given := s.Job.Retention
+	isOwnRetention := s.Job.Retention != 0
 	if err := s.prepare(); err != nil {
 		return schedulestore.ScheduleDefinition{}, fmt.Errorf("schedule %s: %w%w", s.Name, err, jobdata.BadInput)
 	}
-	header := strings.SplitN(s.Job.terms(), " ", 4)[3] // without class, delay and due time
-	if ms := jobdata.Millis(given); ms == scheduleRetention.Milliseconds() {
-		header += fmt.Sprint(" l", ms) // records that the caller has set this retention, although it equals the default
-	}
+	terms := s.Job.terms()
 	return schedulestore.ScheduleDefinition{
 		Name: s.Name, Cron: strings.Join(strings.Fields(s.Cron), " "), Zone: s.Zone, Missed: string(s.Missed), Overlap: string(s.Overlap),
-		Queue: s.Job.Queue, Payload: s.Job.Payload, Header: header + schedulestore.ExpectOption(s.Expect),
+		Queue: s.Job.Queue, Payload: s.Job.Payload, Header: terms.ScheduleHeader(isOwnRetention, s.Expect),
 	}, nil
 }
 
 // prepare checks a schedule and fills in its defaults.
 func (s *Schedule) prepare() error {
 	s.Zone, s.Missed, s.Overlap = cmp.Or(s.Zone, "UTC"), cmp.Or(s.Missed, MissedOnce), cmp.Or(s.Overlap, OverlapAllow)
-	s.Job.Retention = cmp.Or(s.Job.Retention, scheduleRetention)
+	s.Job.Retention = cmp.Or(s.Job.Retention, jobdata.ScheduleRetention)
 	switch _, err := cron.Parse(s.Cron, s.Zone, time.Now()); {
 	case err != nil:
 		return err

@@ -38,11 +38,3 @@ func (r *Request) endSpan(result Result) {
 	}
 	r.span.End()
 }
-
-// sameSpan reports whether two requests store the same trace context.
-func (r *Request) sameSpan(o *Request) bool {
-	if r.span == nil || o.span == nil {
-		return r.span == nil && o.span == nil
-	}
-	return r.span.SpanContext().Equal(o.span.SpanContext())
-}

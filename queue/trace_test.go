@@ -11,9 +11,9 @@ func TestTracesThatAreOffAllocateNothing(t *testing.T) {
 	traced := tracing.WithParent(t.Context(), "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01")
 	for name, ctx := range map[string]context.Context{"without a parent": t.Context(), "with a parent": traced} {
 		if n := testing.AllocsPerRun(10000, func() {
-			r := Request{Kind: "mail"}
+			r := Request{Kind: "mail", JobOptions: JobOptions{Priority: &priorities[0]}}
 			r.startSpan(ctx)
-			if other := r; !r.sameSpan(&other) || (r.span != nil) != (ctx == traced) {
+			if terms := r.terms(); (terms.Traceparent[0] != 0) != (ctx == traced) {
 				t.Fatalf("%s: the request has the wrong span", name)
 			}
 			r.endSpan(Result{})

@@ -3,7 +3,6 @@ package queue
 import (
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -42,9 +41,6 @@ const (
 	MaxUniqueFor = 366 * 24 * time.Hour
 )
 
-// duplicateLetters maps each policy to the letter that stands for it in a job's header.
-var duplicateLetters = map[Duplicate]string{"": "n", DuplicateRefuse: "n", DuplicateReplace: "r", DuplicateUpdate: "u"}
-
 func (o *JobOptions) checkUnique() error {
 	switch {
 	case o.Unique == "" && o.UniqueFor == 0 && o.UniqueWhile == "" && o.OnDuplicate == "":
@@ -58,22 +54,10 @@ func (o *JobOptions) checkUnique() error {
 		return fmt.Errorf("unique for %v: must be 0 to 1 year%w", o.UniqueFor, jobdata.BadInput)
 	case o.UniqueWhile != "" && o.UniqueWhile != Waiting:
 		return fmt.Errorf("unique while %q: must be waiting%w", jobdata.Shorten(string(o.UniqueWhile), 20), jobdata.BadInput)
-	case duplicateLetters[o.OnDuplicate] == "":
+	case !slices.Contains([]Duplicate{"", DuplicateRefuse, DuplicateReplace, DuplicateUpdate}, o.OnDuplicate):
 		return fmt.Errorf("on duplicate %q: must be refuse, replace or update%w", jobdata.Shorten(string(o.OnDuplicate), 20), jobdata.BadInput)
 	}
 	return nil
-}
-
-// appendPolicy appends the header option o of a unique job; see jobdata.UniqueKey.
-func (o *JobOptions) appendPolicy(b []byte) []byte {
-	b = append(append(b, " o"...), duplicateLetters[o.OnDuplicate]...)
-	if o.UniqueWhile == Waiting {
-		b = append(b, 'w')
-	}
-	if o.UniqueFor > 0 {
-		b = strconv.AppendInt(b, jobdata.Millis(o.UniqueFor), 10)
-	}
-	return b
 }
 
 // hasUnique reports whether the batch enqueues a unique job.

@@ -217,7 +217,7 @@ func (s *space) callsWithAllKeys() map[string]func() error {
 	s.add(JobOptions{Unique: "runs", Await: true, Priority: Priority(9), Group: "b"})
 	result := s.speak(s.one(n), "output").Settle("n", nil)
 	mark := jobdata.FlowMark{Flow: "f", Step: "s", Inputs: true}
-	_, err := s.c.store.Run(s.ctx, store.EnqueueScript, q, "flows", 1, s.now.UnixMilli(), "", "0 0  1 k 3 9\n c"+mark.Options(), "flow:f:0:0", "")
+	_, err := s.c.store.Run(s.ctx, store.EnqueueScript, q, "flows", 1, s.now.UnixMilli(), "", jobdata.StepTerms("0 0  1 k 3 9\n c").Encode(mark)[1:], "flow:f:0:0", "")
 	s.ok(err)
 	ofFlow := s.one(n).Settle("n", nil)
 	result.Claim().HoldGroup(time.Second)

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-	"time"
 )
 
 // FlowJobPrefix begins the id of each job of a flow. The uid of the flow and a colon follow.
@@ -27,7 +26,7 @@ func FlowOfJob(id string) (uid, rest string, ok bool) {
 	return strings.Cut(rest, ":")
 }
 
-// FlowMark says to which flow and step a job belongs. The job's header stores it as the option f:
+// FlowMark says to which flow and step a job belongs. The job's header stores it as one option:
 //
 //	f<round>/<step>/[i]/<steps to which it may add, with commas>/<flow id>
 //
@@ -42,34 +41,6 @@ type FlowMark struct {
 	Inputs     bool
 	AddsTo     []string
 }
-
-// keepFlowJobs is how long a queue keeps a job of a flow, unless the flow is deleted earlier.
-const keepFlowJobs = 30 * 24 * time.Hour
-
-// Options returns the header options of a job with this mark. Beside f they include a retention (r) and the
-// option e, which make nodes of older releases keep the job's result and announce its end.
-func (m FlowMark) Options() string {
-	inputs := ""
-	if m.Inputs {
-		inputs = "i"
-	}
-	return fmt.Sprintf(" r%d eh f%d/%s/%s/%s/%s", keepFlowJobs.Milliseconds(), m.Round, m.Step, inputs, strings.Join(m.AddsTo, ","), m.Flow)
-}
-
-func parseFlowMark(value string) *FlowMark {
-	parts := strings.SplitN(value, "/", 5)
-	if len(parts) < 5 {
-		return nil
-	}
-	m := &FlowMark{Round: ParseInt(parts[0]), Step: parts[1], Inputs: parts[2] != "", Flow: parts[4]}
-	if parts[3] != "" {
-		m.AddsTo = strings.Split(parts[3], ",")
-	}
-	return m
-}
-
-// InputOption is the header option of a job whose result a step reads.
-const InputOption = " i"
 
 // Limits of the jobs that one attempt adds.
 const (

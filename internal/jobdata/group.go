@@ -33,9 +33,6 @@ const (
 	OrderSkipDead Order = "skip-dead"
 )
 
-// OrderLetters maps each order to the letter that stands for it in a job's header.
-var OrderLetters = map[Order]string{OrderStrict: "s", OrderSkipDead: "k"}
-
 // CheckGroup validates the name of a group.
 func CheckGroup(name string) error {
 	if !consists(name, ofID) {

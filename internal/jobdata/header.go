@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -12,12 +11,76 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/jsonshape"
 )
 
+// This file reads the header of a job, which is the first line of its body in Redis. Take this header:
+//
+//	1 mail.send 3 5 1700000000000 c t10000 gacme
+//
+// It begins with five fixed fields: the format, the kind, the attempts, the priority and the time of the enqueue.
+// Options follow, and each is a space, a letter and a value. Here the caller has chosen the id (c), an attempt may
+// take 10 seconds (t), and the job belongs to the group acme (g). A reader skips letters that it does not know, so
+// that a later release can add options.
+//
+// A schedule and a step of a flow store the header of their future jobs. That header has a newline in place of the
+// time, which only the script that stores a job knows.
+//
+// headerwrite.go writes all these texts. No other Go file knows a letter of the header.
+
+// The letters of the options. The top of lua/header.lua in package store explains each of them.
+const (
+	optDue            = 'd'
+	optPostponed      = 'a'
+	optNumber         = 'n'
+	optChosenID       = 'c'
+	optChosenAttempts = 'A'
+	optTimeout        = 't'
+	optRetention      = 'r'
+	optOwnRetention   = 'l'
+	optBackoff        = 'b'
+	optAwait          = 'e'
+	optExpiry         = 'x'
+	optOwnExpiry      = 'y'
+	optTypeMark       = 'T'
+	optSchedule       = 'j'
+	optExpect         = 'E'
+	optOrigins        = 'h'
+	optDigest         = 'k'
+	optGroup          = 'g'
+	optOrder          = 'q'
+	optTraceparent    = 'p'
+	optMeta           = 'm'
+	optInput          = 'i'
+	optFlow           = 'f'
+	optKeyPolicy      = 'o'
+	optUniqueKey      = 'u'
+	optSuperseded     = 's'
+	optSaved          = 'v'
+	optMovedTo        = 'w'
+	optForFollowers   = 'O'
+	optRemoved        = 'z'
+)
+
+// The words and letters in the values of options.
+const (
+	awaitHeaderOnly = "h"    // optAwait: the retention does not keep the payload
+	keyWhileWaiting = "w"    // optKeyPolicy: the job gives up its unique key when its first attempt starts
+	flowReadsInputs = "i"    // optFlow: see FlowMark
+	noOwnRetention  = "0"    // optOwnRetention
+	expectAuto      = "auto" // optExpect
+	expectOff       = "off"  // optExpect
+)
+
+// The letters for the order in a group (optOrder), and for the policy for duplicates (optKeyPolicy).
+var (
+	orderLetters     = map[Order]string{OrderStrict: "s", OrderSkipDead: "k"}
+	duplicateLetters = map[string]string{"": "n", "refuse": "n", "replace": "r", "update": "u"}
+)
+
 // FormatVersion is the major version of the data in Redis. Each job header starts with it. The shared key
-// named format has it too, alone or as MAJOR.MINOR. See Versions in doc.go for what a major and a minor
+// named format has it too, alone or as MAJOR.MINOR. docs/reference/data-format.md says what a major and a minor
 // version may change.
 const FormatVersion = "1"
 
-// Header is the parsed first line of a body. lua/header.lua has its grammar.
+// Header is the parsed first line of a body.
 type Header struct {
 	Kind           string
 	MaxAttempts    int
@@ -54,7 +117,7 @@ type Header struct {
 	MovedTo        string // with Removed: the job has gone to this queue
 }
 
-// ParseBody splits a body; the payload shares its memory.
+// ParseBody splits a body into its header and its payload. The payload shares the memory of body.
 func ParseBody(body []byte) (h Header, payload []byte, err error) {
 	line, payload, ok := bytes.Cut(body, []byte{'\n'})
 	if !ok {
@@ -93,71 +156,73 @@ func ParseHeaderLine(line string) (h Header, err error) {
 	return h, nil
 }
 
+// option sets the field of one option, which is a letter and a value.
 func (h *Header) option(o string) (err error) {
 	if o == "" {
 		return strconv.ErrSyntax
 	}
 	value := o[1:]
 	switch o[0] {
-	case 'a':
+	case optPostponed:
 		h.Postponed = ParseInt(value)
-	case 'A':
+	case optChosenAttempts:
 		h.ChosenAttempts = true
-	case 'c':
+	case optChosenID:
 		h.ChosenID = h.ChosenID || value == ""
-	case 'd':
+	case optDue:
 		h.Due, err = strconv.ParseInt(value, 10, 64)
-	case 'e':
-		h.Await, h.HeaderOnly = true, value == "h"
-	case 'f':
+	case optAwait:
+		h.Await, h.HeaderOnly = true, value == awaitHeaderOnly
+	case optFlow:
 		h.setFlow(value)
-	case 'g':
+	case optGroup:
 		h.Group = value
-	case 'h':
+	case optOrigins:
 		h.Origins = value
-	case 'q':
+	case optOrder:
 		h.Order = parseOrder(value)
-	case 'i':
+	case optInput:
 		h.IsInput = true
-	case 'j':
+	case optSchedule:
 		h.Schedule = value[min(len(value), 1):]
-	case 'E':
+	case optExpect:
 		h.Expect = parseExpect(value)
-	case 'k':
+	case optDigest:
 		h.Digest = value
-	case 'l':
-		h.OnlyDefault = value == "0"
-	case 'm':
+	case optOwnRetention:
+		h.OnlyDefault = value == noOwnRetention
+	case optMeta:
 		h.Meta = Meta{value}
-	case 'n':
+	case optNumber:
 		h.Number = ParseInt(value)
-	case 'O':
+	case optForFollowers:
 		h.ForFollowers = true
-	case 'p':
+	case optTraceparent:
 		h.Traceparent = value
-	case 't':
+	case optTimeout:
 		err = h.setTimeout(value)
-	case 'T':
+	case optTypeMark:
 		h.TypeMark = jsonshape.Mark(value)
-	case 'r':
+	case optRetention:
 		h.Retention, err = parseMillis(value)
-	case 'b':
+	case optBackoff:
 		h.Backoff, err = parseBackoff(value)
-	case 'x':
+	case optExpiry:
 		h.Expires, err = parseMillis(value)
-	case 'v':
+	case optSaved:
 		h.Saved = true
-	case 'w':
+	case optMovedTo:
 		h.MovedTo = value
-	case 'z':
+	case optRemoved:
 		h.Removed = true
-	case 'u':
+	case optUniqueKey:
 		h.Unique, err = parseUniqueKey(value)
 	default: // ignore options of later minor versions
 	}
 	return err
 }
 
+// setFlow also sets Saved after a retry of the flow, because the job may have saved values in an earlier round.
 func (h *Header) setFlow(value string) {
 	h.Flow = parseFlowMark(value)
 	isLaterRound := h.Flow != nil && h.Flow.Round > 0
@@ -178,10 +243,95 @@ func parseUniqueKey(value string) (UniqueKey, error) {
 }
 
 func parseOrder(letter string) Order {
-	if letter == OrderLetters[OrderStrict] {
+	if letter == orderLetters[OrderStrict] {
 		return OrderStrict
 	}
 	return OrderSkipDead
+}
+
+func parseFlowMark(value string) *FlowMark {
+	parts := strings.SplitN(value, "/", 5)
+	if len(parts) < 5 {
+		return nil
+	}
+	m := &FlowMark{Round: ParseInt(parts[0]), Step: parts[1], Inputs: parts[2] != "", Flow: parts[4]}
+	if parts[3] != "" {
+		m.AddsTo = strings.Split(parts[3], ",")
+	}
+	return m
+}
+
+// ParseScheduleHeader parses the header that a schedule stores for its jobs. The time of the enqueue is 0, and
+// fields that cannot be read stay empty.
+func ParseScheduleHeader(header string) Header {
+	h, _ := ParseHeaderLine(strings.Replace(header, "\n", " 0", 1))
+	return h
+}
+
+// HasExpect reports whether the header of a schedule has the option expect, with any value.
+func HasExpect(header string) bool {
+	_, found := optionsAfterNewline(header).find(optExpect)
+	return found
+}
+
+// StepTerms are the encoded Terms that a flow stores for the jobs of one step. They stay a text, so that a flow
+// that a later release has started keeps the options which this release does not know.
+type StepTerms string
+
+// Group returns the group key of the step's jobs, or "".
+func (s StepTerms) Group() string { return optionsAfterNewline(string(s)).value(optGroup) }
+
+// IsOrdered reports whether the step's jobs have an Order.
+func (s StepTerms) IsOrdered() bool { return optionsAfterNewline(string(s)).value(optOrder) != "" }
+
+// ExpiresMS returns how many ms after their due time the step's jobs expire, or 0 if they never do.
+func (s StepTerms) ExpiresMS() int64 {
+	if value := optionsAfterNewline(string(s)).value(optExpiry); value != "" {
+		return ParseInt(value)
+	}
+	return 0
+}
+
+// IsDueAt reports whether the step's jobs are due at a fixed time, as opposed to after a delay.
+func (s StepTerms) IsDueAt() bool {
+	fields := strings.SplitN(string(s), " ", 4) // class, delay, due time and header
+	return len(fields) == 4 && fields[2] != ""
+}
+
+// options is the part of a header that follows the fixed fields, such as " c t10000". Search only this part for a
+// letter, because a kind such as Export looks like an option too.
+type options string
+
+// splitHeader splits the first line of a body into its five fixed fields and its options.
+func splitHeader(line string) (fixed string, rest options) {
+	const fixedFields = 5
+	fields := strings.Fields(line)
+	if len(fields) <= fixedFields {
+		return line, ""
+	}
+	return strings.Join(fields[:fixedFields], " "), options(" " + strings.Join(fields[fixedFields:], " "))
+}
+
+// optionsAfterNewline returns the options of a schedule's header, or of encoded Terms.
+func optionsAfterNewline(text string) options {
+	_, rest, _ := strings.Cut(text, "\n")
+	return options(rest)
+}
+
+// find returns the value of the first option with a letter.
+func (all options) find(letter byte) (value string, found bool) {
+	for o := range strings.FieldsSeq(string(all)) {
+		if o[0] == letter {
+			return o[1:], true
+		}
+	}
+	return "", false
+}
+
+// value is like find, but returns "" for a missing option.
+func (all options) value(letter byte) string {
+	value, _ := all.find(letter)
+	return value
 }
 
 // DueAt is the first due time.
@@ -205,12 +355,16 @@ func (h Header) KeepFor() (ms int64, headerOnly bool) {
 // KeepIDFor is how long an id that a caller chose stays reserved after the job ends.
 const KeepIDFor = 10 * time.Minute
 
-// The priority and the timeout of a job that does not set them. The header of such a job omits the timeout,
-// but always contains the priority.
+// The values of a job that sets none. The header of such a job omits the timeout, but always contains the priority
+// and the attempts.
 const (
-	DefaultPriority = 5
-	DefaultTimeout  = 30 * time.Minute
+	DefaultPriority    = 5
+	DefaultTimeout     = 30 * time.Minute
+	DefaultMaxAttempts = 3 // a worker's definition of the kind can replace it
 )
+
+// AwaitRetention is how long a job is kept after its end if it is awaited and has no retention.
+const AwaitRetention = time.Hour
 
 // The values of Header.Expect that are not durations. Zero means that a schedule does not have the option.
 const (
@@ -222,51 +376,12 @@ const (
 func parseExpect(value string) time.Duration {
 	if d, err := parseMillis(value); err == nil {
 		return d
-	} else if value == "off" {
+	} else if value == expectOff {
 		return ExpectOff
 	}
 	return ExpectAuto
 }
 
-// Exempt marks jobs that a queue must accept even if it is at its capacity. Kelpie has accepted these jobs
-// earlier, and no caller could handle a refusal. Exempt is a prefix of the argument of enqueue.lua that holds
-// their priority, due time and options.
-const Exempt = "!"
-
 // HoldsNewerJobs reports that newer jobs may wait for this job, and would start if it were dead. That holds for the
 // job of a schedule, and for a job in a group that skips dead jobs.
 func (h *Header) HoldsNewerJobs() bool { return h.Schedule != "" || h.Order == OrderSkipDead }
-
-// DefaultMaxAttempts is how many attempts a job gets if neither its enqueue nor its worker sets a number.
-const DefaultMaxAttempts = 3
-
-// ChosenAttemptsOption marks a header whose producer has chosen DefaultMaxAttempts on purpose.
-const ChosenAttemptsOption = " A"
-
-// AppendTimeout appends the header option t.
-func AppendTimeout(header []byte, d time.Duration) []byte {
-	return strconv.AppendInt(append(header, " t"...), Millis(d), 10)
-}
-
-// AppendBackoff appends the header option b.
-func AppendBackoff(header []byte, b Backoff) []byte {
-	return append(append(header, " b"...), b.text()...)
-}
-
-// AsRelease19Writes returns the header of a schedule as release 1.9 writes it for the same job: without the options
-// which only say that a default was chosen on purpose, and without the mark of the payload's type.
-func AsRelease19Writes(header string) string {
-	fixed, options, _ := strings.Cut(header, "\n")
-	left := []string{ChosenAttemptsOption, string(AppendTimeout(nil, DefaultTimeout)), string(AppendBackoff(nil, Backoff{}))}
-	header = fixed + "\n"
-	for option := range strings.FieldsSeq(options) {
-		option = " " + option
-		if !slices.Contains(left, option) && !strings.HasPrefix(option, TypeMarkOption) {
-			header += option
-		}
-	}
-	return header
-}
-
-// TypeMarkOption begins the header option with the jsonshape.Mark of a payload.
-const TypeMarkOption = " T"

@@ -59,14 +59,6 @@ func escapeMeta(s string) string {
 // header (option m) contains this text.
 func MetaMark(key, value string) string { return MetaOf(map[string]string{key: value}).text }
 
-// AppendMeta appends the header option m, if there is metadata.
-func AppendMeta(header []byte, m Meta) []byte {
-	if m.IsZero() {
-		return header
-	}
-	return append(append(header, " m"...), m.text...)
-}
-
 // MergeMeta returns the pairs of base and over together. If both contain a key, the value in over wins.
 func MergeMeta(base, over Meta) Meta {
 	switch {

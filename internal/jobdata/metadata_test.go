@@ -21,7 +21,7 @@ func FuzzMetadataStaysTextInAHeader(f *testing.F) {
 		if strings.ContainsFunc(meta.text, unicode.IsSpace) || !strings.Contains(meta.text, MetaMark(key, value)) {
 			t.Fatalf("stored as %q", meta.text)
 		}
-		h, payload, err := ParseBody(append(AppendMeta([]byte("1 k 3 5 17"), meta), " t9\nbody"...))
+		h, payload, err := ParseBody(append((&Terms{Meta: meta}).AppendOptions([]byte("1 k 3 5 17")), " t9\nbody"...))
 		if err != nil || h.Meta != meta || h.Meta.Get(key) != value || len(h.Meta.Map()) != 2 || string(payload) != "body" {
 			t.Fatalf("%q is read as %+v, %v", meta.text, h, err)
 		}

@@ -9,11 +9,7 @@ import (
 
 // UniqueKey is the key of a unique job, in the form that the job's header has. It has two parts, both in
 // base64: a hash of kind and key, and then the key itself. The first part is the job's field in the Redis
-// hash unique.
-//
-// The header option o has the rules for the key: the policy for duplicates (n refuse, r replace, u update),
-// the letter w if the job holds the key only until its first attempt, and the time for which the key is held
-// in any case.
+// hash unique. KeyPolicy has the rules for the key.
 type UniqueKey string
 
 // uniqueHashLength is the length of 16 bytes in base64. The scripts have the same number.

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -54,15 +55,26 @@ func TestOnlyOneLuaFileSpellsTheJobHeader(t *testing.T) {
 	}
 }
 
-func TestTheGrammarHasEachOptionThatGoReads(t *testing.T) {
+// letters returns the sorted letters that the first group of a pattern finds in a text.
+func letters(pattern, text string) string {
+	var found []string
+	for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(text, -1) {
+		found = append(found, m[1])
+	}
+	slices.Sort(found)
+	return strings.Join(found, "")
+}
+
+func TestGoAndLuaKnowTheSameOptions(t *testing.T) {
 	t.Parallel()
 	source, err := os.ReadFile("../jobdata/header.go")
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, m := range regexp.MustCompile(`case '(\w)':`).FindAllStringSubmatch(string(source), -1) {
-		if grammar := read("header"); !strings.Contains(grammar, "\n--   "+m[1]) && !strings.Contains(grammar, " "+m[1]+"<") {
-			t.Errorf("header.lua does not describe the option %s", m[1])
-		}
+	inGo := letters(`\topt\w+ += '(\w)'`, string(source))
+	// Each option begins a line of the list, except for the key of a unique job, which shares the line of its policy.
+	inLua := letters(`(?:\n--   |, and )([A-Za-z])(?:<|, |  |[a-z], )`, read("header"))
+	if inGo == "" || inGo != inLua {
+		t.Errorf("header.go has the letters %s, and the list in header.lua has %s", inGo, inLua)
 	}
 }

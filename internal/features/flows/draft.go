@@ -132,7 +132,7 @@ func (d *Draft) Step(ctx context.Context, def Definition) (err error) {
 		return fmt.Errorf("step %s: %w", def.Name, err)
 	}
 	if parent := tracing.Traceparent(ctx); parent != "" {
-		step.Terms += " p" + parent
+		step.Terms = step.Terms.WithTraceparent(parent)
 	}
 	d.flow.Plan.Steps = append(d.flow.Plan.Steps, step)
 	d.flow.Status.Steps = append(d.flow.Status.Steps, flowrules.Progress{})
@@ -170,7 +170,7 @@ func distinctSteps(names []string) (distinct []string, err error) {
 
 // termsOf returns the name of a step's queue, and the options of its jobs in the form that enqueue.lua takes. It
 // rejects the options that a job of a flow cannot have, because the flow sets or replaces them itself.
-func termsOf(r queue.Request) (name, terms string, err error) {
+func termsOf(r queue.Request) (name string, terms jobdata.StepTerms, err error) {
 	switch {
 	case r.ID != "":
 		err = badInput("id: a flow makes the ids of its jobs")
@@ -183,7 +183,8 @@ func termsOf(r queue.Request) (name, terms string, err error) {
 	case r.WaitReplicas != 0:
 		err = badInput("wait replicas: a job of a flow cannot have it, since the sweeper enqueues it")
 	default:
-		return r.Terms()
+		name, text, err := r.Terms()
+		return name, jobdata.StepTerms(text), err
 	}
 	return "", "", err
 }

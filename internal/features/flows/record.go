@@ -181,9 +181,9 @@ func (r *record) jobID(j *flowrules.Job) string {
 
 // terms returns the encoded options of a step's jobs, without the options that name their flow and step. If
 // another step takes this step as an input, terms adds the option that marks the jobs' results as inputs.
-func (r *record) terms(step int) string {
+func (r *record) terms(step int) jobdata.StepTerms {
 	if slices.ContainsFunc(r.Plan.Steps, func(s flowrules.Step) bool { return slices.Contains(s.Inputs, step) }) {
-		return r.Plan.Steps[step].Terms + jobdata.InputOption
+		return r.Plan.Steps[step].Terms.AsInput()
 	}
 	return r.Plan.Steps[step].Terms
 }

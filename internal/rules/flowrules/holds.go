@@ -36,29 +36,17 @@ func (j *Job) Skipped() bool { return strings.HasPrefix(j.Error, skipMark) }
 // Why returns the job's error as users see it, without the mark of a skip.
 func (j *Job) Why() string { return strings.TrimSpace(strings.TrimPrefix(j.Error, skipMark)) }
 
-// option returns the value of the option with the given letter in the header of the step's jobs, or "".
-// lua/header.lua in package store lists the letters.
-func (s *Step) option(letter string) string {
-	_, options, _ := strings.Cut(s.Terms, "\n")
-	_, rest, _ := strings.Cut(options, " "+letter)
-	value, _, _ := strings.Cut(rest, " ")
-	return value
-}
-
 // Group returns the group key of the step's jobs, or "".
-func (s *Step) Group() string { return s.option("g") }
+func (s *Step) Group() string { return s.Terms.Group() }
 
 // IsOrdered reports whether the step's jobs run one after the other, in the order of their group.
-func (s *Step) IsOrdered() bool { return s.option("q") != "" }
+func (s *Step) IsOrdered() bool { return s.Terms.IsOrdered() }
 
 // Expires reports whether the step's jobs expire if they do not start in time.
-func (s *Step) Expires() bool { return s.option("x") != "" }
+func (s *Step) Expires() bool { return s.Terms.ExpiresMS() != 0 }
 
 // IsDueAt reports whether the step's jobs are due at a fixed time, as opposed to after a delay.
-func (s *Step) IsDueAt() bool {
-	fields := strings.SplitN(s.Terms, " ", 4)
-	return len(fields) == 4 && fields[2] != ""
-}
+func (s *Step) IsDueAt() bool { return s.Terms.IsDueAt() }
 
 // Passes reports whether the step's jobs may overtake a dead job of another step in their group. That is true
 // for a step with "when: failed" or "when: ended", because such a step is meant to run after a failure.

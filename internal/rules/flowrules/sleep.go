@@ -110,7 +110,7 @@ func (f *Flow) sleepsUntil(step int, latest int64) int64 {
 		return 0
 	}
 	// A job that no worker claims is ended by a scan when it expires, and no job expires before this time.
-	return p.StartedAt + number(s.option("x"))
+	return p.StartedAt + s.Terms.ExpiresMS()
 }
 
 // TrySleepUntilDue is called at the end of a scan. It puts the flow to sleep until its first job is due, if the

@@ -14,7 +14,11 @@
 //   - A job is missing if the record lists the job as unfinished, but its queue does not contain the job.
 package flowrules
 
-import "time"
+import (
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+)
 
 // This file defines the record of a flow, and derives the states of the steps and of the flow from the counts
 // of jobs. The state of a step is not stored, so a retry changes the states simply by changing the counts.
@@ -80,15 +84,15 @@ func (p *Plan) hasOwnRetention() bool {
 // Plan.Steps. A step can wait only for steps with a lower index, so one loop over the plan visits each step
 // after its ancestors.
 type Step struct {
-	Name   string `json:"name"`
-	Kind   string `json:"kind"`
-	Queue  string `json:"queue"`
-	Terms  string `json:"terms"`           // the options of the step's jobs, in the format of enqueue.lua
-	After  []int  `json:"after,omitempty"` // includes Inputs
-	Inputs []int  `json:"inputs,omitempty"`
-	AddsTo []int  `json:"adds_to,omitempty"`
-	When   State  `json:"when"`
-	Batch  bool   `json:"batch,omitempty"`
+	Name   string            `json:"name"`
+	Kind   string            `json:"kind"`
+	Queue  string            `json:"queue"`
+	Terms  jobdata.StepTerms `json:"terms"`           // the options of the step's jobs
+	After  []int             `json:"after,omitempty"` // includes Inputs
+	Inputs []int             `json:"inputs,omitempty"`
+	AddsTo []int             `json:"adds_to,omitempty"`
+	When   State             `json:"when"`
+	Batch  bool              `json:"batch,omitempty"`
 }
 
 // Find returns the index of the step with the given name, or -1.

@@ -18,7 +18,7 @@ import (
 
 // Options change the calls of a client. With the zero value each call behaves as its own comment says.
 type Options struct {
-	// IgnoreCapacity makes Enqueue store a job even if the queue is at its capacity: see jobdata.Exempt. It
+	// IgnoreCapacity makes Enqueue store a job even if the queue is at its capacity: see jobdata.Terms. It
 	// applies only to jobs whose id the caller has chosen.
 	IgnoreCapacity bool
 

@@ -7,9 +7,7 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
-	"regexp"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/jobdata"
@@ -42,29 +40,8 @@ type ScheduleDefinition struct {
 	Payload []byte `json:"payload,omitempty"`
 }
 
-// JobHeader returns the options of the schedule's jobs, such as their kind and expiry. It parses Header with 0
-// in place of the times. Unreadable fields stay empty.
-func (d ScheduleDefinition) JobHeader() jobdata.Header {
-	h, _ := jobdata.ParseHeaderLine(strings.Replace(d.Header, "\n", " 0", 1))
-	return h
-}
-
-// expectOption matches the option of a schedule's header that holds its expect.
-var expectOption = regexp.MustCompile(` E\S*`)
-
-// ExpectOption returns the text that stores expect in a schedule's header, or "" for 0. expect is not a field
-// of the record, because a node of an older release drops unknown fields when it rewrites a record.
-func ExpectOption(expect time.Duration) string {
-	switch expect {
-	case 0:
-		return ""
-	case jobdata.ExpectAuto:
-		return " Eauto"
-	case jobdata.ExpectOff:
-		return " Eoff"
-	}
-	return fmt.Sprint(" E", jobdata.Millis(expect))
-}
+// JobHeader returns the options of the schedule's jobs, such as their kind and expiry.
+func (d ScheduleDefinition) JobHeader() jobdata.Header { return jobdata.ParseScheduleHeader(d.Header) }
 
 // ScheduleRecord is a schedule that is in force. The zero value means no schedule.
 type ScheduleRecord struct {

@@ -3,7 +3,6 @@ package schedulestore
 import (
 	"cmp"
 	"context"
-	"strings"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/jobdata"
@@ -38,10 +37,7 @@ func (d ScheduleDefinition) ReplacesWaiting() bool {
 
 // HasExpect reports whether the schedule has the option expect, so that Kelpie follows each run to its end.
 // "expect: off" counts too.
-func (d ScheduleDefinition) HasExpect() bool {
-	_, options, _ := strings.Cut(d.Header, "\n")
-	return expectOption.MatchString(options)
-}
+func (d ScheduleDefinition) HasExpect() bool { return jobdata.HasExpect(d.Header) }
 
 // TickOutcome says what Fire did with a Tick.
 type TickOutcome string
@@ -83,10 +79,7 @@ func (c Store) Fire(ctx context.Context, queue string, epoch int64, ticks []Tick
 	args := []any{epoch}
 	for _, t := range ticks {
 		overlap := cmp.Or(t.Overlap, "allow")
-		// expect is an option of the schedule, so the job does not get it. The job gets the option j instead,
-		// with the first letter of the overlap policy and the name of its schedule.
-		fixed, options, _ := strings.Cut(t.Header, "\n") // a kind can look like an option
-		header := fixed + "\n" + expectOption.ReplaceAllString(options, "") + " j" + overlap[:1] + t.Name
+		header := jobdata.TickHeader(t.Header, t.Name, overlap)
 		switch {
 		case t.Anyway:
 			overlap = "allow"

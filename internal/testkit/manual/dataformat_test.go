@@ -9,7 +9,7 @@ import (
 
 var (
 	firstCell  = regexp.MustCompile("(?m)^\\| `[^|]+")
-	nameInCell = regexp.MustCompile("`(?:UID:)?([a-z_]+)")
+	nameInCell = regexp.MustCompile("`(?:UID:)?([a-z_]+|[A-Z])")
 )
 
 // formatRows returns the names in the first column of the tables of the data format, under the
@@ -54,7 +54,7 @@ func TestTheDataFormatHasWhatTheCodeStores(t *testing.T) {
 		"field of meta":     {"meta", `'HM?GET', meta, [^)]+`, `'([a-z_]+)'`},
 		"field of a node":   {"node", `(?s)\ntype NodeInfo struct.*?\n}`, `json:"(\w+)`},
 		"field of schedule": {"schedule", `(?s)\ntype Schedule(Definition|Record) struct.*?\n}`, `json:"(\w+)`},
-		"header option":     {"header", `(?s)\nfunc (parseHeader|\(h \*Header\)).*?\n}`, `'([a-z])'`},
+		"header option":     {"header", `\topt[A-Z]\w* += '\w'`, `'(\w)'`},
 	} {
 		rows := formatRows(t, tt.heading)
 		passages := strings.Join(regexp.MustCompile(tt.passage).FindAllString(code, -1), "\n")
