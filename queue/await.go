@@ -110,7 +110,7 @@ func (c *Client) followPatiently(ctx context.Context, reach store.Reach, queue, 
 		return missed
 	}
 	for {
-		if err := c.store.FollowAfter(ctx, reach, missed, queue, id, wait); err == nil || !isOutage(err) {
+		if err := c.store.FollowAfter(ctx, reach, missed, queue, id, wait); err == nil || !store.IsOutage(err) {
 			return err
 		}
 		if err := c.sleep(ctx, &listener{queue: queue, id: id}, 200*time.Millisecond); err != nil {
@@ -151,7 +151,7 @@ func (c *Client) waitForEnd(ctx context.Context, l *listener, announced bool) (R
 				return r, nil
 			}
 		}
-		if err != nil && ctx.Err() == nil && !isOutage(err) {
+		if err != nil && ctx.Err() == nil && !store.IsOutage(err) {
 			return Record{}, store.Wrap("wait", l.queue, l.id, err)
 		}
 		announced = announced && err == nil // the notification may be used up
@@ -173,18 +173,12 @@ func isFinal(s State) bool { return s == Completed || s == Dead || s == Cancelle
 // hasEndedOrIsGone reports whether a wait is over. Store.Places returns "" for a job that is in no state.
 func hasEndedOrIsGone(s State) bool { return isFinal(s) || s == "" }
 
-// isOutage reports whether err is a temporary error of Redis, after which a wait should continue.
-func isOutage(err error) bool {
-	kind, _ := store.Explain(err)
-	return kind == ErrUnreachable || kind == ErrBusy || kind == ErrReadOnly || kind == ErrFull
-}
-
 // sleep waits until l is notified, at most for d.
 func (c *Client) sleep(ctx context.Context, l *listener, d time.Duration) error {
 	select {
 	case <-l.notified:
 	case <-time.After(d):
-	case <-c.closed:
+	case <-c.sender.Closed():
 		return store.Wrap("wait", l.queue, l.id, ErrClosed)
 	case <-ctx.Done():
 		return store.Wrap("wait", l.queue, l.id, &store.EndedError{Why: store.EndOf(ctx)})

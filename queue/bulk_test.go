@@ -2,6 +2,7 @@ package queue
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"iter"
@@ -20,7 +21,7 @@ import (
 // deadJobs makes dead jobs with generated ids.
 func (s *space) deadJobs(count int) {
 	s.t.Helper()
-	n := s.session("digger-" + senderID())
+	n := s.session("digger-" + rand.Text())
 	for left := count; left > 0; left -= 200 {
 		many := make([]Request, min(left, 200))
 		for i := range many {

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/store/sender"
 )
 
 // 1,203 jobs of which one is refused before it is sent and one has the id of
@@ -49,7 +51,7 @@ func TestAHarmedFlightOfManyIsTheAffairOfItsJobsAlone(t *testing.T) {
 						t.Fatalf("result %d: %+v, want error %v", i, r, want)
 					}
 				}
-				if tt.unknown != (unknown > 0) || unknown > 0 && (first < chunkItems || last-first+1 != unknown || unknown > batchItems) {
+				if tt.unknown != (unknown > 0) || unknown > 0 && (first < chunkItems || last-first+1 != unknown || unknown > sender.MaxJobs) {
 					t.Errorf("%d jobs from %d to %d are unknown, want those of the second flight: %v", unknown, first, last, tt.unknown)
 				}
 				if there := 1201; tt.lost {
@@ -152,12 +154,7 @@ func TestAPayloadIsTheCallersAgainOnceEnqueueReturns(t *testing.T) {
 		buffer := []byte("as it was")
 		go send(ctx, "leaves", buffer)
 		go send(s.ctx, "stays", []byte("stays"))
-		for waiting := 0; waiting < 2; {
-			l := c.sender(q)
-			l.mu.Lock()
-			waiting = len(l.waiting)
-			l.mu.Unlock()
-		}
+		awaitQueuedCommands(c, q, 2)
 		p.letGo()
 		s.ok(within(t, "the first caller", results))
 		within(t, "the flight of both", left)

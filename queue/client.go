@@ -3,16 +3,15 @@ package queue
 import (
 	"cmp"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/google/uuid"
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/callopts"
+	"github.com/kelpiehq/kelpie/internal/store/sender"
 )
 
 // Options configures a Client. The zero value suits production. The options of a single job are in [JobOptions].
@@ -43,21 +42,11 @@ type Client struct {
 
 // clientState is shared by a client from New and all clients that WithCallOptions derives from it.
 type clientState struct {
-	store   *store.Store
-	opts    Options
-	id      string        // as a sender
-	senders sync.Map      // queue -> *sender
-	slots   chan struct{} // one value for each round trip in flight
-	sharing atomic.Int32  // further ones, which share a connection
-	running sync.WaitGroup
-	gate    sync.RWMutex // held while running grows, and while closed closes
-	closed  chan struct{}
-	once    sync.Once
-	hooks   atomic.Pointer[[]EnqueueHook]
-
-	direct  bool      // the Redis client obeys the deadlines of contexts, so callers may send themselves
-	singles sync.Pool // finished commands of one job, for reuse
-	ends    endReader
+	store  *store.Store
+	opts   Options
+	sender *sender.Client // sends the commands that change a queue
+	hooks  atomic.Pointer[[]EnqueueHook]
+	ends   endReader
 }
 
 // New returns a client that stores its jobs in rdb. It does no I/O and starts no goroutine, so it succeeds even
@@ -84,37 +73,16 @@ func New(rdb redis.UniversalClient, o Options) (*Client, error) {
 	}
 	s := store.New(rdb, o.Prefix)
 	s.MaxPayload, s.Patience = o.MaxPayload, o.Patience
-	c := &Client{clientState: &clientState{
-		store: s, opts: o, id: senderID(), slots: make(chan struct{}, maxRoundTrips), closed: make(chan struct{}),
-		direct: obeysDeadlines(rdb), ends: endReader{poll: pollEnds},
-	}}
+	c := &Client{clientState: &clientState{store: s, opts: o, sender: sender.New(s, rdb, o.Patience), ends: endReader{poll: pollEnds}}}
 	s.Deliver, s.AwaitOutput, s.RunSchedule = c.deliver, c.awaitOutput, c.runScheduleAt
 	return c, nil
 }
 
-// senderID returns the id by which Redis recognizes this client's repeated commands. The id is short, because
-// each queue stores it for 20 minutes. 62 random bits are enough to tell the senders of that time apart.
-func senderID() string { return "c" + uuid.NewString()[19:] }
-
 // Close waits for the commands that are in flight, and makes the client reject new commands with ErrClosed. It
 // does not close the Redis client that was passed to New. It is safe to call Close more than once.
 func (c *Client) Close() error {
-	c.once.Do(func() {
-		c.gate.Lock()
-		defer c.gate.Unlock()
-		close(c.closed)
-	})
-	c.running.Wait()
+	c.sender.Close()
 	return nil
-}
-
-func (c *Client) isClosed() bool {
-	select {
-	case <-c.closed:
-		return true
-	default:
-		return false
-	}
 }
 
 // Store returns the low-level interface through which nodes talk to Redis. It is for Kelpie's own packages and

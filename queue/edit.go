@@ -15,6 +15,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
+	"github.com/kelpiehq/kelpie/internal/store/sender"
 )
 
 // Edit describes a change to a stored job, for [Client.Edit] and [Client.EditAll]. A field with its zero value
@@ -220,7 +221,7 @@ func (r *editor) send(ctx context.Context, from State, ids []string) (string, er
 	if err != nil {
 		return "", err
 	}
-	return r.client.sender(r.queue).do(ctx, r.command(from, "", jobs))
+	return r.client.sender.Do(ctx, r.queue, r.command(from, "", jobs))
 }
 
 // derive returns the arguments of edit.lua for some jobs: each id, and the options that an enqueue
@@ -257,7 +258,7 @@ func (r *editor) headers(ctx context.Context, queue string, ids []string) ([]job
 
 // command returns the call of edit.lua. token identifies the transfer if the jobs move to another queue, and is
 // "" otherwise.
-func (r *editor) command(from State, token string, ids []string) *command {
+func (r *editor) command(from State, token string, ids []string) sender.Command {
 	priority, payload, room := "", "", ""
 	if r.room > 0 {
 		room = strconv.FormatInt(r.room, 10)
@@ -272,5 +273,5 @@ func (r *editor) command(from State, token string, ids []string) *command {
 		payload = "=" + string(r.edit.Payload)
 	}
 	args := []any{string(from), r.edit.Kind, priority, payload, r.client.call.EditVersion, r.edit.Queue, token, r.queue, room}
-	return &command{script: store.EditScript, args: append(args, anys(ids)...), bytes: len(payload)}
+	return sender.Command{Script: store.EditScript, Args: append(args, anys(ids)...), Bytes: len(payload)}
 }

@@ -59,10 +59,8 @@ func (c *Client) listen(ctx context.Context, queue, id string) (*listener, error
 	if err != nil {
 		return nil, err
 	}
-	c.gate.RLock()
-	defer c.gate.RUnlock()
 	select {
-	case <-c.closed:
+	case <-c.sender.Closed():
 		return nil, store.Wrap("wait", queue, id, ErrClosed)
 	default:
 	}
@@ -70,8 +68,10 @@ func (c *Client) listen(ctx context.Context, queue, id string) (*listener, error
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.feeds == nil {
+		if !c.sender.Go(c.readEnds) {
+			return nil, store.Wrap("wait", queue, id, ErrClosed)
+		}
 		r.feeds, r.err = map[string]*feed{}, nil
-		c.running.Go(c.readEnds)
 	}
 	f := r.feeds[queue]
 	if f == nil {
@@ -97,21 +97,24 @@ func (r *endReader) remove(l *listener) {
 	}
 }
 
+// readEndsTimeout limits one read of the ends, including its wait in Redis.
+const readEndsTimeout = 3 * time.Second
+
 // readEnds runs until nobody listens or the client is closed.
 func (c *Client) readEnds() {
 	for positions := c.ends.positions(); positions != nil; positions = c.ends.positions() {
-		ctx, cancel := context.WithTimeout(context.Background(), tryTimeout)
+		ctx, cancel := context.WithTimeout(context.Background(), readEndsTimeout)
 		ends, err := c.store.ReadEnds(ctx, positions, readEndsFor)
 		cancel()
 		c.ends.deliver(ends, positions, err)
 		if err != nil {
 			select {
-			case <-c.closed:
+			case <-c.sender.Closed():
 			case <-time.After(time.Second):
 			}
 		}
 		select {
-		case <-c.closed:
+		case <-c.sender.Closed():
 			return
 		default:
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sender"
 )
 
 type (
@@ -193,7 +194,7 @@ func (g Groups) Limit(ctx context.Context, group string, l GroupLimit) error {
 
 // configure sends the arguments of configure.lua for a group.
 func (g Groups) configure(ctx context.Context, op, group, limit, rate, weight, paused string) error {
-	return g.c.change(ctx, op, g.queue, &command{script: store.ConfigureScript, args: []any{group, limit, rate, weight, paused}})
+	return g.c.change(ctx, op, g.queue, sender.Command{Script: store.ConfigureScript, Args: []any{group, limit, rate, weight, paused}})
 }
 
 // Reset removes the concurrency limit, the rate limit and the weight of a group, so that the defaults apply. A

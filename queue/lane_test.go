@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 )
@@ -25,12 +26,7 @@ func TestConcurrentCallsShareRoundTrips(t *testing.T) {
 		for i := range 200 {
 			go send(fmt.Sprint("j", i%100)) // each id twice
 		}
-		for waiting := 0; waiting < 200; {
-			l := c.sender(q)
-			l.mu.Lock()
-			waiting = len(l.waiting)
-			l.mu.Unlock()
-		}
+		awaitQueuedCommands(c, q, 200)
 		p.letGo()
 		exists := 0
 		for range 201 {
@@ -214,7 +210,7 @@ func TestCloseWaitsForWhatFliesAndRefusesTheRest(t *testing.T) {
 		}()
 		within(t, "the first command", p.executed)
 		go func() { closed <- c.Close() }()
-		<-c.closed
+		<-c.sender.Closed()
 		if _, err := c.Enqueue(s.ctx, Request{Kind: "k", JobOptions: JobOptions{Queue: q}}); !errors.Is(err, ErrClosed) || IsUnknown(err) {
 			t.Errorf("after Close: %v", err)
 		}
@@ -259,8 +255,8 @@ func TestAQueueIsRegisteredAgainThatRedisHasLost(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		s.adds("first")
 		s.ok(s.rdb.Del(s.ctx, s.c.store.Keys.Shared("queues")).Err())
-		l := s.c.sender(q)
-		l.registeredAt = l.registeredAt.Add(-registeredFor) // nothing flies
+		registeredAt := field[time.Time](senderOf(s.c, q), "registeredAt")
+		*registeredAt = registeredAt.Add(-time.Minute) // nothing flies
 		s.adds("second")
 		if names, err := s.c.QueueNames(s.ctx); err != nil || len(names) != 1 {
 			t.Errorf("registered are %v, %v", names, err)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sender"
 )
 
 type (
@@ -46,7 +47,7 @@ func (c *Client) CreateQueue(ctx context.Context, queue string) error {
 	if err := CheckName("queue", queue); err != nil {
 		return err
 	}
-	return store.Wrap("create queue", queue, "", c.restore(ctx, queue))
+	return store.Wrap("create queue", queue, "", c.sender.Restore(ctx, queue))
 }
 
 // SetLimits atomically changes the settings of a queue for which l contains a non-nil field. If the nodes
@@ -66,7 +67,7 @@ func (c *Client) SetLimits(ctx context.Context, queue string, l Limits) error {
 			changes = append(changes, store.SettingSet, s.Name, value, "")
 		}
 	}
-	return c.change(ctx, "limit", queue, &command{script: store.ConfigureScript, args: store.ConfigureArgs(changes)})
+	return c.change(ctx, "limit", queue, sender.Command{Script: store.ConfigureScript, Args: store.ConfigureArgs(changes)})
 }
 
 // ResetLimits removes the overrides that SetLimits has made, so that the values that the nodes declare in their
@@ -85,7 +86,7 @@ func (c *Client) ResetLimits(ctx context.Context, queue string, settings ...stri
 		}
 		changes = append(changes, store.SettingReset, name, "", "")
 	}
-	return c.change(ctx, "reset limits", queue, &command{script: store.ConfigureScript, args: store.ConfigureArgs(changes)})
+	return c.change(ctx, "reset limits", queue, sender.Command{Script: store.ConfigureScript, Args: store.ConfigureArgs(changes)})
 }
 
 // LimitCapacity sets how many waiting, delayed and active jobs a queue may contain in total, up to MaxLimit. An

@@ -30,7 +30,7 @@ func (s *space) told(queue string) string {
 			s.t.Errorf("entry %d has the index %d and is of %v, want %v", i, e.Index, e.At, s.now)
 		}
 		text := strings.Replace(e.Raw, fmt.Sprint(" ", s.now.UnixMicro()), "", 1)
-		text = strings.ReplaceAll(text, s.c.id, "client")
+		text = strings.ReplaceAll(text, *senderID(s.c), "client")
 		out = append(out, instants.ReplaceAllStringFunc(text, func(n string) string {
 			if since := jobdata.ParseInt(n) - noon.UnixMicro(); len(n) == 16 {
 				return fmt.Sprintf("%+dus", since)

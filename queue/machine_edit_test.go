@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sender"
 )
 
 // The machine has a second queue, which no node serves. Jobs move between the two one step at a
@@ -116,14 +117,14 @@ func (a *machine) finish(t *rapid.T) {
 // step sends arrive.lua, or else depart.lua and receipts.lua.
 func (a *machine) step(t *rapid.T, f *finisher) {
 	if f.outcomes == "" {
-		f.outcomes, _ = a.s.c.sender(f.Target).do(a.s.ctx, &command{script: store.ArriveScript, args: f.args})
+		f.outcomes, _ = a.s.c.sender.Do(a.s.ctx, f.Target, sender.Command{Script: store.ArriveScript, Args: f.args})
 		a.asked(t, "arrive", func(client string, turn, age int64) (string, string) {
 			return a.modelOf(f.Target).arrive(client, turn, age, f.args[0].(int64), f.jobs)
 		})
 		return
 	}
 	args := append([]any{f.Token, f.outcomes}, anys(f.ids)...)
-	_, err := a.s.c.sender(f.Source).do(a.s.ctx, &command{script: store.DepartScript, args: args})
+	_, err := a.s.c.sender.Do(a.s.ctx, f.Source, sender.Command{Script: store.DepartScript, Args: args})
 	a.asked(t, "depart", func(client string, turn, age int64) (string, string) {
 		return a.modelOf(f.Source).depart(client, turn, age, f.Token, f.outcomes, f.ids)
 	})

@@ -6,11 +6,13 @@ import (
 	"fmt"
 
 	"pgregory.net/rapid"
+
+	"github.com/kelpiehq/kelpie/internal/store/sender"
 )
 
 // asked compares what a command of an operator did.
 func (a *machine) asked(t *rapid.T, script string, expect func(client string, turn, age int64) (string, string)) {
-	client := a.s.c.id
+	client := *senderID(a.s.c)
 	turn, age := a.command()
 	a.did(t, script, func() string { return join(expect(client, turn, age)) })
 }
@@ -47,8 +49,8 @@ func (a *machine) purge(t *rapid.T) {
 		t.Skip("not now")
 	}
 	upto := a.m.ms()
-	m := &command{script: store.PurgeScript, args: []any{string(Dead), "-inf", fmt.Sprint(upto), "0", upto, purgeBatch}}
-	_, _ = a.s.c.sender(q).do(a.s.ctx, m)
+	m := sender.Command{Script: store.PurgeScript, Args: []any{string(Dead), "-inf", fmt.Sprint(upto), "0", upto, purgeBatch}}
+	_, _ = a.s.c.sender.Do(a.s.ctx, q, m)
 	a.asked(t, "purge", func(client string, turn, age int64) (string, string) {
 		return a.m.purge(client, turn, age, upto)
 	})
@@ -60,8 +62,8 @@ func (a *machine) hold(t *rapid.T) {
 	if paused+most == "" {
 		t.Skip("nothing is asked for")
 	}
-	m := &command{script: store.PauseScript, args: []any{paused, most, ""}}
-	_, _ = a.s.c.sender(q).do(a.s.ctx, m)
+	m := sender.Command{Script: store.PauseScript, Args: []any{paused, most, ""}}
+	_, _ = a.s.c.sender.Do(a.s.ctx, q, m)
 	a.asked(t, "pause", func(client string, turn, age int64) (string, string) {
 		return a.m.hold(client, turn, age, paused, most)
 	})

@@ -177,13 +177,13 @@ func (a *machine) enqueueIn(t *rapid.T, queue string) {
 		requests[i] = Request{Kind: "k", Payload: []byte("x"), JobOptions: o}
 	}
 	var items []modelItem
-	a.s.c.sender(queue).keysChecked = false // so that no job takes the short path, which the model does not know
+	allowPush(a.s.c, queue, false) // so that no job takes the short path, which the model does not know
 	for i, r := range a.s.c.EnqueueMany(a.s.ctx, requests) {
 		o := requests[i].JobOptions
 		items = append(items, modelItem{id: r.ID, class: 9 - *o.Priority, max: o.MaxAttempts, chosen: o.ID != "",
 			delay: o.Delay.Milliseconds(), retention: o.Retention.Milliseconds(), await: o.Await, key: o.Unique, expires: o.Expires.Milliseconds()})
 	}
-	client := a.s.c.id
+	client := *senderID(a.s.c)
 	turn, age := a.command()
 	a.did(t, "enqueue", func() string { return join(a.modelOf(queue).enqueue(client, turn, age, items)) })
 }
@@ -206,7 +206,7 @@ func (a *machine) reschedule(t *rapid.T) {
 	a.some(t)
 	id, delay := a.id(t), pick(t, "delay", 0, time.Millisecond, 5*time.Second)
 	_, _ = a.s.c.rescheduleOne(a.s.ctx, q, id, delay, time.Time{})
-	client := a.s.c.id
+	client := *senderID(a.s.c)
 	turn, age := a.command()
 	a.did(t, "reschedule", func() string { return join(a.m.reschedule(client, turn, age, id, delay.Milliseconds())) })
 }
@@ -219,7 +219,7 @@ func (a *machine) revive(t *rapid.T) {
 	}
 	o := RetryOptions{Over: pick(t, "over", 0, time.Millisecond, time.Minute), Priority: pick(t, "priority", nil, Priority(5), Priority(1))}
 	a.s.c.retryHere(a.s.ctx, q, ids, o)
-	client := a.s.c.id
+	client := *senderID(a.s.c)
 	turn, age := a.command()
 	a.did(t, "revive", func() string { return join(a.m.revive(client, turn, age, ids, o)) })
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
+	"github.com/kelpiehq/kelpie/internal/store/sender"
 )
 
 // Cancel cancels a job. A waiting or delayed job ends at once, and Cancel returns the state Cancelled.
@@ -94,11 +95,11 @@ func (c *Client) requireJobs(ctx context.Context, queue string) error {
 // cancel cancels jobs with one command, and returns an outcome letter for each id. from lists the states that
 // the jobs may have, separated by spaces, or is "" for any state.
 func (c *Client) cancel(ctx context.Context, queue string, from State, ids []string) (string, error) {
-	return c.sender(queue).do(ctx, &command{script: store.CancelScript, args: append([]any{string(from)}, anys(ids)...)})
+	return c.sender.Do(ctx, queue, sender.Command{Script: store.CancelScript, Args: append([]any{string(from)}, anys(ids)...)})
 }
 
 func (c *Client) remove(ctx context.Context, queue string, from State, force bool, ids []string) (string, error) {
-	return c.sender(queue).do(ctx, &command{script: store.RemoveScript, args: append([]any{string(from), store.Flag(force)}, anys(ids)...)})
+	return c.sender.Do(ctx, queue, sender.Command{Script: store.RemoveScript, Args: append([]any{string(from), store.Flag(force)}, anys(ids)...)})
 }
 
 func anys(ids []string) []any {
@@ -191,8 +192,8 @@ func (c *Client) purgeByID(ctx context.Context, queue string, states []State, st
 func (c *Client) purge(ctx context.Context, queue string, part store.Span, start store.Snapshot, p *Progress, yield func(Progress, error) bool) bool {
 	from, skip := part.From, "0"
 	for {
-		m := &command{script: store.PurgeScript, args: []any{part.Place, from, part.To, skip, start.Millis, purgeBatch}}
-		outcome, err := c.sender(queue).do(ctx, m)
+		m := sender.Command{Script: store.PurgeScript, Args: []any{part.Place, from, part.To, skip, start.Millis, purgeBatch}}
+		outcome, err := c.sender.Do(ctx, queue, m)
 		if err == nil {
 			from, skip, err = p.purged(outcome)
 		}

@@ -100,7 +100,7 @@ func (c *Client) awaitOutputHere(ctx context.Context, queue, id string, at store
 			return out, nil
 		}
 		if err != nil {
-			mayRecover := ctx.Err() == nil && isOutage(err)
+			mayRecover := ctx.Err() == nil && store.IsOutage(err)
 			if !mayRecover {
 				return out, err
 			}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sender"
 )
 
 // QueueNames returns the names of all queues, in alphabetical order.
@@ -72,17 +73,17 @@ func (c *Client) Limit(ctx context.Context, queue string, most int) error {
 }
 
 func (c *Client) setPause(ctx context.Context, op, queue, paused, most string) error {
-	return c.change(ctx, op, queue, &command{script: store.PauseScript, args: []any{paused, most, store.Actor(ctx)}})
+	return c.change(ctx, op, queue, sender.Command{Script: store.PauseScript, Args: []any{paused, most, store.Actor(ctx)}})
 }
 
 // change sends a command that changes the settings of a queue, which must exist.
-func (c *Client) change(ctx context.Context, op, queue string, m *command) error {
+func (c *Client) change(ctx context.Context, op, queue string, m sender.Command) error {
 	if err := CheckName("queue", queue); err != nil {
 		return err
 	}
 	err := c.requireQueue(ctx, queue)
 	if err == nil {
-		_, err = c.sender(queue).do(ctx, m)
+		_, err = c.sender.Do(ctx, queue, m)
 	}
 	return store.Wrap(op, queue, "", err)
 }
@@ -136,7 +137,7 @@ func (c *Client) requireUnserved(ctx context.Context, queue string) error {
 // A concurrent enqueue registers the queue and then clears the mark, possibly before the queue
 // is unregistered here.
 func (c *Client) retire(ctx context.Context, queue string) error {
-	outcome, err := c.sender(queue).do(ctx, &command{script: store.RetireScript})
+	outcome, err := c.sender.Do(ctx, queue, sender.Command{Script: store.RetireScript})
 	if err != nil {
 		return err
 	}
@@ -180,16 +181,6 @@ func (c *Client) notEmptyError(ctx context.Context, queue string) error {
 		what[len(what)-1] += "; a chosen id, also that of a flow's job, counts until 10 minutes after the job's end, even after a purge"
 	}
 	return fmt.Errorf("%w: it holds %s", ErrWrongState, strings.Join(what, ", "))
-}
-
-// restore recreates a removed queue. It registers the queue first, so that no job ends up in
-// an unregistered queue.
-func (c *Client) restore(ctx context.Context, queue string) error {
-	if err := c.store.Register(ctx, queue); err != nil {
-		return err
-	}
-	_, err := c.store.Run(ctx, store.RestoreScript, queue, c.id)
-	return err
 }
 
 // requireQueue returns ErrNoQueue if the queue was never used or was removed.

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"sync"
@@ -17,7 +18,7 @@ import (
 // either a chosen or a generated id.
 func (s *space) everywhere(retention time.Duration, chosen bool) map[State]string {
 	s.t.Helper()
-	n, out := s.session("n-"+senderID()), map[State]string{}
+	n, out := s.session("n-"+rand.Text()), map[State]string{}
 	add := func(state State, o JobOptions) {
 		if o.Retention = retention; chosen {
 			o.ID = fmt.Sprint(state, "-", retention)

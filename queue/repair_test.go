@@ -12,6 +12,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
+	"github.com/kelpiehq/kelpie/internal/store/sender"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
@@ -207,7 +208,7 @@ func TestAJobDoesNotArriveAgainAfterItsReceiptWasDropped(t *testing.T) {
 		run.room = shortMemory / 2
 		testkit.Must(run.deliver(s.ctx, transfer))
 		testkit.Must(s.c.Cancel(s.ctx, otherQueue, id))
-		testkit.Must(run.do(s.ctx, otherQueue, &command{script: store.ArriveScript, args: late}))
+		testkit.Must(run.do(s.ctx, otherQueue, sender.Command{Script: store.ArriveScript, Args: late}))
 		if receipts := s.rdb.ZCard(s.ctx, s.c.store.Key(otherQueue, "relayed")).Val(); receipts > 0 || s.waitingIn(otherQueue) != "" {
 			t.Errorf("%d receipts are left, and %q waits", receipts, s.waitingIn(otherQueue))
 		}

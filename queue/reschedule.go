@@ -12,6 +12,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
+	"github.com/kelpiehq/kelpie/internal/store/sender"
 )
 
 // Reschedule changes when a waiting or delayed job is due, and returns the new due time. The job becomes due at
@@ -83,7 +84,7 @@ func (c *Client) reschedule(ctx context.Context, o JobOptions, spread *bulkstore
 		at = fmt.Sprint(jobdata.UnixMillis(o.At))
 	}
 	args := slices.Concat([]any{string(from), jobdata.Millis(o.Delay), at}, spread.Args(o.Queue), anys(ids))
-	outcomes, err := c.sender(o.Queue).do(ctx, &command{script: store.RescheduleScript, args: args})
+	outcomes, err := c.sender.Do(ctx, o.Queue, sender.Command{Script: store.RescheduleScript, Args: args})
 	due := jobdata.ParseInt(outcomes[strings.LastIndexByte(outcomes, ' ')+1:])
 	return spread.Advance(o.Queue, outcomes), time.UnixMilli(due).UTC(), err
 }

@@ -266,7 +266,7 @@ func TestARightThatAScriptLacksLeavesItsResultUnknown(t *testing.T) {
 		t.Errorf("%v, %d bodies; want it refused in the middle, with an unknown result", err, bodies())
 	}
 	r.change("+rpush", "-lpush")
-	r.c.opts.Patience = 30 * time.Second // a slow first try must leave time for the repeat
+	*field[time.Duration](r.c.sender, "patience") = 30 * time.Second // a slow first try must leave time for the repeat
 	if err := enqueue(); err != nil || bodies() != 2 {
 		t.Errorf("%v, %d bodies; want the repeat to find it", err, bodies())
 	}

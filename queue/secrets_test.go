@@ -166,7 +166,7 @@ func connectTo(t *testing.T, address string) (*redis.Client, func() error) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.direct = false // a direct try that times out on a busy machine would close the connection
+	*field[bool](c.sender, "direct") = false // a direct try that times out on a busy machine would close the connection
 	return rdb, func() error { _, err := c.Enqueue(t.Context(), Request{Kind: "k"}); return err }
 }
 

@@ -27,7 +27,7 @@ func TestAlikeResultsOfAPullWorkerAreSettledLikeAllOthers(t *testing.T) {
 			var ends []string
 			for _, condition := range []string{"if settle_alike then", "if false then"} {
 				s := newSpace(t, sharedRedis(t), "redis-server", editScripts(t, []scriptEdit{{"exchange", "if settle_alike then", condition + " "}}))
-				s.c.id = "client"
+				*senderID(s.c) = "client"
 				w := &twin{space: s, node: s.session("n-1")}
 				w.ok(w.c.store.KeepLog(w.ctx, q, true))
 				for i := range jobs {

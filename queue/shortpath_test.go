@@ -35,7 +35,7 @@ func newTwin(t *testing.T, short bool) *twin {
 		edit = nil
 	}
 	s := newSpace(t, sharedRedis(t), "redis-server", edit)
-	s.c.id = "client"
+	*senderID(s.c) = "client"
 	return &twin{space: s, short: short, node: s.session("n-1")}
 }
 
@@ -45,15 +45,18 @@ func (w *twin) enqueue(kind string, o JobOptions) any {
 	w.ok(r.prepare(DefaultMaxPayload))
 	w.jobs++
 	r.ID = fmt.Sprint("j", w.jobs)
-	w.c.sender(q).keysChecked = w.short
-	outcome, err := w.c.sender(q).do(w.ctx, w.c.enqueueOne(&r))
-	w.ok(err)
-	return outcome
+	allowPush(w.c, q, w.short)
+	r.Queue = q
+	result := w.c.enqueuePrepared(w.ctx, &r)
+	if !errors.Is(result.Err, ErrQueueFull) {
+		w.ok(result.Err)
+	}
+	return fmt.Sprint(result)
 }
 
 // enqueueKeyed stores a job under an idempotency key, which may have been used before.
 func (w *twin) enqueueKeyed(id string, o JobOptions) any {
-	w.c.sender(q).keysChecked = w.short
+	allowPush(w.c, q, w.short)
 	return w.c.EnqueueMany(w.ctx, []Request{{Kind: "a", JobOptions: o, keyed: &jobdata.Keyed{ID: id, Digest: "d"}}})[0]
 }
 

@@ -5,12 +5,13 @@ import (
 	"iter"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sender"
 )
 
 // Limits of the jobs that EnqueueAll has read but not yet reported. They hold two batches,
 // so that one is prepared while the other is in flight.
 const (
-	streamItems = 2 * batchItems
+	streamItems = 2 * sender.MaxJobs
 	streamBytes = 4 * store.MaxBatchBytes
 )
 
@@ -81,13 +82,12 @@ type stream struct {
 	stops    store.Stops
 }
 
-// streamed is one job of a stream. If it could not be sent, sent is nil and err says why.
+// streamed is one job of a stream. If it could not be sent, err says why.
 type streamed struct {
-	id     string
-	sender *sender
-	sent   *command
-	size   int // of the payload
-	err    error
+	id   string
+	sent sender.Pending
+	size int // of the payload
+	err  error
 }
 
 // add queues a job with the sender of its queue, without waiting for the result. If err is not nil, or the job
@@ -99,19 +99,8 @@ func (s *stream) add(r Request, err error) {
 	}
 	one.id = r.ID
 	if err == nil {
-		r.startSpan(s.ctx)
-		m := s.c.enqueueOne(&r)
-		if r.Group != "" {
-			m.stops, m.at = &s.stops, at
-		}
-		one.sender = s.c.sender(r.Queue)
-		if err = one.sender.begin(s.ctx, m); err == nil {
-			one.sent = m
-		} else {
-			s.c.giveBack(m)
-			err = store.Wrap("enqueue", r.Queue, r.ID, err)
-			r.endSpan(Result{Err: err})
-		}
+		job := r.start(s.ctx)
+		one.sent, err = s.c.sender.BeginOne(s.ctx, &job, &s.stops, at)
 	}
 	one.err = err
 	if err != nil {
@@ -142,26 +131,21 @@ func (s *stream) report(items, bytes int) bool {
 }
 
 // known reports whether the result has arrived.
-func (one streamed) known() bool { return one.sent == nil || len(one.sent.done) > 0 }
+func (one streamed) known() bool { return one.err != nil || one.sent.IsDone() }
 
 func (s *stream) result(one streamed) Result {
-	if one.sent == nil {
-		return Result{ID: one.id, Err: one.err}
+	result := Result{ID: one.id, Err: one.err}
+	if one.err == nil {
+		one.sent.Await(s.ctx, func(_ int, r sender.Result) { result = Result(r) })
 	}
-	outcomes, err := one.sender.await(s.ctx, one.sent)
-	defer s.c.giveBack(one.sent)
-	return one.sent.result(0, outcomes, err)
+	return result
 }
 
 // drop abandons the jobs whose results the caller has not taken.
 func (s *stream) drop() {
 	for _, one := range s.out {
-		if one.sent == nil {
-			continue
-		}
-		one.sent.jobs[0].endSpan(Result{Err: ErrUnknown})
-		if !one.sender.takeBack(one.sent) {
-			one.sent.gone.Store(true)
+		if one.err == nil {
+			one.sent.Drop()
 		}
 	}
 }

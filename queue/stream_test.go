@@ -79,7 +79,7 @@ func TestASlowSourceHoldsBackNoJob(t *testing.T) {
 				if !yield(Request{Kind: "k", JobOptions: JobOptions{Queue: q}}) {
 					return
 				}
-				s.c.running.Wait()
+				awaitIdleSenders(s.c)
 				if n := stored(); n != int64(i+1) {
 					t.Errorf("%d jobs are stored before the next one is asked for, want %d", n, i+1)
 				}
@@ -108,7 +108,7 @@ func TestAnUnknownFlightOfAStreamIsUnknownForItsJobsAlone(t *testing.T) {
 				if !yield(r) {
 					return
 				}
-				c.running.Wait() // each in a flight of its own
+				awaitIdleSenders(c) // each in a flight of its own
 			}
 		}
 		for i, r := range c.EnqueueAll(s.ctx, source) {

@@ -1,6 +1,8 @@
 package queue
 
 import (
+	"encoding"
+
 	"github.com/kelpiehq/kelpie/internal/store"
 
 	"bytes"
@@ -83,7 +85,7 @@ func (p *tap) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 	return func(ctx context.Context, cmd redis.Cmder) error {
 		if isPush(cmd) {
 			// A busy machine reaches directTimeout, and then this job and the next take the long
-			// path. The tests of that limit are in direct_test.go.
+			// path. The tests of that limit are in package sender.
 			ctx = context.WithoutCancel(ctx)
 		}
 		p.change(cmd)
@@ -161,8 +163,9 @@ func frozen(arg any) any {
 	switch v := arg.(type) {
 	case *string:
 		return *v
-	case *opaque:
-		return bytes.Clone(*v)
+	case encoding.BinaryMarshaler: // a payload
+		payload, _ := v.MarshalBinary()
+		return bytes.Clone(payload)
 	}
 	return arg
 }

@@ -8,33 +8,39 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/kelpiehq/kelpie/internal/basics/tracing"
+	"github.com/kelpiehq/kelpie/internal/store/sender"
 )
 
-// startSpan starts the tracing span of a prepared request. Without a tracer provider it starts no span, and the
-// job stores the span that ctx contains, if any.
-func (r *Request) startSpan(ctx context.Context) {
+// Suppose that a web request enqueues a job while it is traced. The enqueue gets a span of its own, and the job's
+// header names that span, so that the attempts of the job can refer to it later.
+
+// startSpan starts the tracing span of a prepared request, and returns the function that ends it. Without a tracer
+// provider it starts no span and returns nil, and the job stores the span that ctx contains, if any.
+func (r *Request) startSpan(ctx context.Context) (end func(sender.Result)) {
 	span := trace.SpanFromContext(ctx)
 	on := tracing.On()
 	if on {
 		_, span = tracing.Start(ctx, "send "+r.Queue, trace.SpanKindProducer, tracing.Job("send", r.Queue, r.Kind, r.ID),
 			trace.WithAttributes(attribute.Int("messaging.message.body.size", len(r.Payload))))
 	}
-	if span.SpanContext().IsValid() {
-		r.span, r.ownSpan = span, on
+	if !span.SpanContext().IsValid() {
+		return nil
 	}
+	r.span = span
+	if !on {
+		return nil
+	}
+	return func(result sender.Result) { endSpan(span, result) }
 }
 
-// endSpan ends the span that startSpan has started. A duplicate job is recorded as an attribute, and does not
-// mark the span as failed.
-func (r *Request) endSpan(result Result) {
-	if !r.ownSpan {
-		return
-	}
+// endSpan ends the span of an enqueue. A duplicate job is recorded as an attribute, and does not mark the span as
+// failed.
+func endSpan(span trace.Span, result sender.Result) {
 	switch err := result.Err; {
 	case errors.Is(err, ErrExists), errors.Is(err, ErrDuplicate), err == nil && result.Replaced:
-		r.span.SetAttributes(attribute.Bool("kelpie.job.duplicate", true), tracing.Text("messaging.message.id", result.ID))
+		span.SetAttributes(attribute.Bool("kelpie.job.duplicate", true), tracing.Text("messaging.message.id", result.ID))
 	case err != nil:
-		tracing.Fail(r.span, "_OTHER", err.Error())
+		tracing.Fail(span, "_OTHER", err.Error())
 	}
-	r.span.End()
+	span.End()
 }

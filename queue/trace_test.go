@@ -12,11 +12,9 @@ func TestTracesThatAreOffAllocateNothing(t *testing.T) {
 	for name, ctx := range map[string]context.Context{"without a parent": t.Context(), "with a parent": traced} {
 		if n := testing.AllocsPerRun(10000, func() {
 			r := Request{Kind: "mail", JobOptions: JobOptions{Priority: &priorities[0]}}
-			r.startSpan(ctx)
-			if terms := r.terms(); (terms.Traceparent[0] != 0) != (ctx == traced) {
-				t.Fatalf("%s: the request has the wrong span", name)
+			if job := r.start(ctx); (job.Terms.Traceparent[0] != 0) != (ctx == traced) || job.OnResult != nil {
+				t.Fatalf("%s: the job has the wrong span", name)
 			}
-			r.endSpan(Result{})
 		}); n != 0 {
 			t.Errorf("%s: %v allocations for a job", name, n)
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
+	"github.com/kelpiehq/kelpie/internal/store/sender"
 )
 
 // This file moves jobs to another queue. For example, an operator moves 100 waiting jobs from "mail" (the
@@ -197,7 +198,7 @@ func (r *editor) deliver(ctx context.Context, t store.Transfer) (refused []strin
 	if err != nil || len(ids) == 0 {
 		return nil, err
 	}
-	if _, err := r.do(ctx, t.Source, &command{script: store.DepartScript, args: append([]any{t.Token, outcomes}, anys(ids)...)}); err != nil {
+	if _, err := r.do(ctx, t.Source, sender.Command{Script: store.DepartScript, Args: append([]any{t.Token, outcomes}, anys(ids)...)}); err != nil {
 		return nil, err
 	}
 	endReceipts := r.client.store.ShortenReceipts
@@ -233,7 +234,7 @@ func (r *editor) arrive(ctx context.Context, t store.Transfer) (ids []string, ou
 		if _, err := store.RepeatRead(ctx, s, func() (any, error) { return nil, s.AddQueues(ctx, t.Target) }); err != nil {
 			return nil, "", err
 		}
-		outcomes, err := r.do(ctx, t.Target, &command{script: store.ArriveScript, args: args, bytes: store.MaxBatchBytes})
+		outcomes, err := r.do(ctx, t.Target, sender.Command{Script: store.ArriveScript, Args: args, Bytes: store.MaxBatchBytes})
 		hasAllOutcomes := outcomes != "L" && len(outcomes) == len(ids)
 		if err != nil || hasAllOutcomes {
 			return ids, outcomes, err
@@ -248,9 +249,9 @@ func (r *editor) arrive(ctx context.Context, t store.Transfer) (ids []string, ou
 //
 // If the replica does not answer in time, the step still counts as done, and later steps do not wait for this
 // queue's replica.
-func (r *editor) do(ctx context.Context, queue string, m *command) (string, error) {
-	m.replicas = r.replicas[queue]
-	outcomes, err := r.client.sender(queue).do(ctx, m)
+func (r *editor) do(ctx context.Context, queue string, m sender.Command) (string, error) {
+	m.Replicas = r.replicas[queue]
+	outcomes, err := r.client.sender.Do(ctx, queue, m)
 	if _, isLate := errors.AsType[*store.UnconfirmedError](err); isLate {
 		delete(r.replicas, queue)
 		return outcomes, nil

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sender"
 )
 
 const otherQueue = "other"
@@ -26,7 +27,7 @@ func (s *space) beginMove(steps int, ids ...string) store.Transfer {
 		args, _, err := s.c.store.ArriveArgs(s.ctx, all[0])
 		s.ok(err)
 		s.ok(s.c.store.AddQueues(s.ctx, otherQueue))
-		_, err = run.do(s.ctx, otherQueue, &command{script: store.ArriveScript, args: args})
+		_, err = run.do(s.ctx, otherQueue, sender.Command{Script: store.ArriveScript, Args: args})
 		s.ok(err)
 	}
 	return all[0]
@@ -93,7 +94,7 @@ func TestAJobThatHasArrivedAndEndedDoesNotArriveAgain(t *testing.T) {
 		for _, wait := range []time.Duration{time.Minute, time.Hour} { // a caller who had read the job too
 			s.pass(wait)
 			s.ok(s.c.store.ShortenReceipts(s.ctx, otherQueue, []string{"deletes expired ones"}))
-			_, _ = s.c.sender(otherQueue).do(s.ctx, &command{script: store.ArriveScript, args: late})
+			_, _ = s.c.sender.Do(s.ctx, otherQueue, sender.Command{Script: store.ArriveScript, Args: late})
 			if got := s.waitingIn(otherQueue); got != "" {
 				t.Errorf("after %v the job has arrived again", wait)
 			}

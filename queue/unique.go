@@ -3,7 +3,6 @@ package queue
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/jobdata"
@@ -58,25 +57,4 @@ func (o *JobOptions) checkUnique() error {
 		return fmt.Errorf("on duplicate %q: must be refuse, replace or update%w", jobdata.Shorten(string(o.OnDuplicate), 20), jobdata.BadInput)
 	}
 	return nil
-}
-
-// hasUnique reports whether the batch enqueues a unique job.
-func (f *batch) hasUnique() bool {
-	return slices.ContainsFunc(f.commands, func(m *command) bool { return m.unique })
-}
-
-// hasOwner reports whether an outcome of enqueue.lua says that another job has the key.
-func hasOwner(outcome byte) bool { return outcome == 'D' || outcome == 'L' || outcome == 'R' }
-
-// takeOwners sets m.owners. ids lists, separated by spaces, the job that owns the unique key of each duplicate
-// in the batch. takeOwners takes one id for each duplicate of m, and returns the remaining ids for the next
-// commands.
-func (m *command) takeOwners(ids string) string {
-	m.owners = make([]string, len(m.outcomes))
-	for i, outcome := range m.outcomes {
-		if hasOwner(byte(outcome)) {
-			m.owners[i], ids, _ = strings.Cut(ids, " ")
-		}
-	}
-	return ids
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/rules/joboutput"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
+	"github.com/kelpiehq/kelpie/internal/store/sender"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
@@ -61,11 +62,11 @@ func (s *space) calls(epoch int64, lock string, got []*Claim) map[string]func() 
 		},
 		"arrive": func() error {
 			args := []any{s.now.UnixMilli(), "token", 0, "", "0", "moved", "waiting", 0, "", "1 k 3 5 1\n", "", "", ""}
-			_, err := s.c.sender(q).do(s.ctx, &command{script: store.ArriveScript, args: args})
+			_, err := s.c.sender.Do(s.ctx, q, sender.Command{Script: store.ArriveScript, Args: args})
 			return store.Wrap("arrive", q, "", err)
 		},
 		"depart": func() error {
-			_, err := s.c.sender(q).do(s.ctx, &command{script: store.DepartScript, args: []any{"token", "O", "moved"}})
+			_, err := s.c.sender.Do(s.ctx, q, sender.Command{Script: store.DepartScript, Args: []any{"token", "O", "moved"}})
 			return store.Wrap("depart", q, "", err)
 		},
 		"cancel": func() error {
@@ -77,14 +78,14 @@ func (s *space) calls(epoch int64, lock string, got []*Claim) map[string]func() 
 			return store.Wrap("remove", q, "", err)
 		},
 		"purge": func() error {
-			m := &command{script: store.PurgeScript, args: []any{"delayed", "-inf", "+inf", "0", s.now.UnixMilli(), 9}}
-			_, err := s.c.sender(q).do(s.ctx, m)
+			m := sender.Command{Script: store.PurgeScript, Args: []any{"delayed", "-inf", "+inf", "0", s.now.UnixMilli(), 9}}
+			_, err := s.c.sender.Do(s.ctx, q, m)
 			return store.Wrap("purge", q, "", err)
 		},
 		"pause":     func() error { return s.c.setPause(s.ctx, "pause", q, "1", "7") },
 		"configure": func() error { return s.c.Groups(q).Pause(s.ctx, "a") },
 		"retire": func() error {
-			_, err := s.c.sender(q).do(s.ctx, &command{script: store.RetireScript})
+			_, err := s.c.sender.Do(s.ctx, q, sender.Command{Script: store.RetireScript})
 			return store.Wrap("retire", q, "", err)
 		},
 		"fire": func() error {
@@ -127,7 +128,7 @@ func (s *space) calls(epoch int64, lock string, got []*Claim) map[string]func() 
 			return store.Wrap("link", q, "", err)
 		},
 		"expedite": func() error { return s.c.store.Expedite(s.ctx, q, []string{"k"}) },
-		"restore":  func() error { return store.Wrap("restore", q, "", s.c.restore(s.ctx, q)) },
+		"restore":  func() error { return store.Wrap("restore", q, "", s.c.sender.Restore(s.ctx, q)) },
 	}
 }
 

@@ -21,7 +21,8 @@
 // This package contains the connection, all scripts, and the calls that the life of a job needs. Calls
 // that serve only one feature are in packages below it, such as historystore, schedulestore and
 // bulkstore. Each imports this package and none of the others. To use one, wrap a
-// Store, as in historystore.Of(st).History(ctx, ...). Package callopts has the options with which
+// Store, as in historystore.Of(st).History(ctx, ...). Package sender sends the commands of a
+// client, and repeats them safely. Package callopts has the options with which
 // Kelpie's own packages change a call of queue.Client.
 //
 // # Terms

@@ -25,6 +25,12 @@ func (c *Store) IsMoving(err error) bool {
 	return false
 }
 
+// IsOutage reports whether err is a temporary error of Redis, after which a wait should continue.
+func IsOutage(err error) bool {
+	kind, _ := Explain(err)
+	return kind == jobdata.ErrUnreachable || kind == jobdata.ErrBusy || kind == jobdata.ErrReadOnly || kind == jobdata.ErrFull
+}
+
 // Repeat runs call until its outcome is known, for up to Patience, like an enqueue. call must be safe to
 // repeat. If Repeat fails and one of the tries may have been applied, it returns ErrUnknown.
 func (c *Store) Repeat(ctx context.Context, call func() error) error {

@@ -53,7 +53,7 @@ var places = map[string]map[string][][2]string{
 	"calls": {
 		"TURN":     {{"internal/store/lua/prelude.lua", "tonumber(turn) < tonumber(n)"}},
 		"KEPT":     {{"internal/store/lua/prelude.lua", "return {'OK', int(ms), outcomes}"}},
-		"ONCE":     {{"queue/sender.go", "l.seq++"}},
+		"ONCE":     {{"internal/store/sender/sender.go", "l.seq++"}},
 		"SEEN":     {{"internal/store/lua/enqueue.lua", "(seen[id] or call"}},
 		"CMARK":    {{"internal/store/lua/exchange/settle.lua", "call('SISMEMBER', cancels, id) == 1"}, {"internal/store/lua/reclaim.lua", "call('SISMEMBER', cancels, id) == 1"}},
 		"FENCE":    {{"internal/store/lua/exchange/settle.lua", "held[j] ~= token"}},

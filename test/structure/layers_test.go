@@ -39,6 +39,7 @@ var bans = []ban{
 
 // storeFeatures are the packages below internal/store. Each serves one feature, and can be read alone only as long as
 // it uses nothing of the others. Go itself keeps package store from importing them, since each imports store.
+// Package sender is not listed, because it serves no single feature: any of them may send its commands through it.
 var storeFeatures = []string{"breakerstore", "bulkstore", "deadstore", "historystore", "releasestore", "schedulestore", "sweepstore", "webstore"}
 
 // storeFeatureOf returns the entry of storeFeatures that contains pkg, or "".
@@ -234,6 +235,8 @@ func TestTheImportRulesCanBreak(t *testing.T) {
 		"a lower layer is free":                   {ours("queue/queuetest", "queue"), ""},
 		"a feature of the store uses the store":   {ours("internal/store/sweepstore", "internal/store"), ""},
 		"but no other feature":                    {ours("internal/store/sweepstore", "internal/store/bulkstore"), "sweepstore may not import bulkstore"},
+		"it may use the sender":                   {ours("internal/store/bulkstore", "internal/store/sender"), ""},
+		"the sender knows no client":              {ours("internal/store/sender", "queue"), `of the higher layer "the client"`},
 		"the store knows no claim":                {ours("internal/store", "internal/jobrun"), `of the higher layer "one attempt"`},
 		"lock knows no jobs":                      {ours("lock", "queue"), `of the higher layer "the client"`},
 		"nor does gossip":                         {ours("cluster", "internal/store"), "higher layer"},

@@ -14,17 +14,17 @@ var refusedWhenFull = regexp.MustCompile(`^(Tx(Pipeline|Pipelined)|M?Set(NX|XX|E
 
 // mayBeRefused has the functions whose plain writes may fail on a full Redis, with the reason.
 var mayBeRefused = map[string]string{
-	"internal/store.ForceTx":                  "it repeats the writes behind an opener",
-	"internal/store.AdmitQueue":               "it comes before an enqueue, which is refused too",
-	"internal/store.CheckRights":              "the first heartbeat writes the same key",
-	"internal/store.KeepLog":                  "only tests and chaos runs keep a log",
-	"internal/store/bulkstore.lockFlow":       "it comes before a revival, which is refused too",
-	"internal/store/historystore.foldInto":    "the history catches up later",
-	"internal/store/historystore.sendLongest": "its caller runs it inside Force",
-	"internal/store.PrepareFlow":              "no flow starts",
-	"internal/ops/notifier.callMonitor":       "a cluster that refuses all jobs must not look alive",
-	"internal/redis/rediscluster.send":        "it passes on the transaction of its caller",
-	"queue.sendAndWaitReplicas":               "it belongs to an enqueue",
+	"internal/store.ForceTx":                    "it repeats the writes behind an opener",
+	"internal/store.AdmitQueue":                 "it comes before an enqueue, which is refused too",
+	"internal/store.CheckRights":                "the first heartbeat writes the same key",
+	"internal/store.KeepLog":                    "only tests and chaos runs keep a log",
+	"internal/store/bulkstore.lockFlow":         "it comes before a revival, which is refused too",
+	"internal/store/historystore.foldInto":      "the history catches up later",
+	"internal/store/historystore.sendLongest":   "its caller runs it inside Force",
+	"internal/store.PrepareFlow":                "no flow starts",
+	"internal/ops/notifier.callMonitor":         "a cluster that refuses all jobs must not look alive",
+	"internal/redis/rediscluster.send":          "it passes on the transaction of its caller",
+	"internal/store/sender.sendAndWaitReplicas": "it belongs to an enqueue",
 }
 
 // plainWrites returns the place of each such call outside of Force and ForceTx, by function.

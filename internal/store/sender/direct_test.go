@@ -1,6 +1,7 @@
-package queue
+package sender
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -14,18 +15,41 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit/patient"
 )
+
+func TestMain(m *testing.M) { redistest.Main(m) }
+
+// plainJob returns a job with a new id and the default options.
+func plainJob() *Job {
+	terms := jobdata.Terms{Kind: "k", MaxAttempts: jobdata.DefaultMaxAttempts, Priority: jobdata.DefaultPriority}
+	return &Job{Queue: jobdata.DefaultQueue, ID: newID(), Terms: terms}
+}
+
+// frozen returns the present value of an argument, because the sender reuses the memory behind it.
+func frozen(arg any) any {
+	switch v := arg.(type) {
+	case *string:
+		return *v
+	case *opaque:
+		return bytes.Clone(*v)
+	}
+	return arg
+}
 
 // directTry runs once in place of the call that a lone caller sends itself. copied is a copy of
 // that call.
 type directTry func(ctx context.Context, send func() error, copied []any) error
 
 // onDirectTry is the hook for a directTry.
-type onDirectTry struct {
-	dialHook
-	next atomic.Pointer[directTry]
+type onDirectTry struct{ next atomic.Pointer[directTry] }
+
+func (*onDirectTry) DialHook(next redis.DialHook) redis.DialHook { return next }
+
+func (*onDirectTry) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return next
 }
 
 func (h *onDirectTry) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
@@ -44,22 +68,19 @@ func (h *onDirectTry) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 // loneCaller returns a client whose next enqueue makes try on the caller's goroutine. Its queue has
 // had two jobs, and is empty.
 func loneCaller(t *testing.T, rdb redis.UniversalClient, try directTry) *Client {
-	h := &onDirectTry{dialHook: func(next redis.DialHook) redis.DialHook { return next }}
+	h := &onDirectTry{}
 	rdb.AddHook(h)
-	c, err := New(rdb, Options{Prefix: senderID()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { c.Close() })
+	c := New(store.New(rdb, newID()), rdb, 10*time.Second)
+	t.Cleanup(c.Close)
 	for range 2 {
-		c.sender(DefaultQueue).lone = false // after a direct try that timed out, the next job makes none
-		if _, err := c.Enqueue(t.Context(), Request{Kind: "k"}); err != nil {
+		c.sender(jobdata.DefaultQueue).lone = false // after a direct try that timed out, the next job makes none
+		if err := c.Enqueue(t.Context(), plainJob()).Err; err != nil {
 			t.Fatal(err)
 		}
 		c.running.Wait()
 	}
-	rdb.Del(t.Context(), c.store.Keys.List(DefaultQueue, []string{"jobs", "fifo", "wake"})...)
-	c.sender(DefaultQueue).lone = true // also on a slow machine
+	rdb.Del(t.Context(), c.store.Keys.List(jobdata.DefaultQueue, []string{"jobs", "fifo", "wake"})...)
+	c.sender(jobdata.DefaultQueue).lone = true // also on a slow machine
 	h.next.Store(&try)
 	return c
 }
@@ -71,7 +92,7 @@ func TestALoneCallerStoresItsJobOnce(t *testing.T) {
 	for _, fault := range faults {
 		ctx, rdb := t.Context(), server.Client(t)
 		var c *Client
-		key := func(name string) string { return c.store.Keys.Of(DefaultQueue, name) }
+		key := func(name string) string { return c.store.Keys.Of(jobdata.DefaultQueue, name) }
 		var late []any
 		var want error
 		stored := int64(1)
@@ -103,10 +124,10 @@ func TestALoneCallerStoresItsJobOnce(t *testing.T) {
 				rdb.ScriptFlush(ctx)
 			case "full":
 				server.Config("maxmemory", "1")
-				want, stored = ErrFull, 0
+				want, stored = jobdata.ErrFull, 0
 			default:
 				rdb.Set(ctx, key(fault), "foreign", 0)
-				want, stored = ErrWrongType, 0
+				want, stored = jobdata.ErrWrongType, 0
 			}
 			if want != nil { // without the limit, which a slow machine could reach
 				return rdb.Do(ctx, copied...).Err()
@@ -114,7 +135,7 @@ func TestALoneCallerStoresItsJobOnce(t *testing.T) {
 			return send()
 		})
 		patient.Mark(server.Addr(), fault != "stall") // that try must keep its deadline
-		_, err := c.Enqueue(ctx, Request{Kind: "k"})
+		err := c.Enqueue(ctx, plainJob()).Err
 		if late == nil || !errors.Is(err, want) {
 			t.Fatalf("%s: %v, want %v; the caller has sent %v", fault, err, want, late)
 		}
@@ -137,23 +158,21 @@ func TestCallersThatMeetALoneCallerAreServed(t *testing.T) {
 	var others sync.WaitGroup
 	c = loneCaller(t, rdb, func(_ context.Context, send func() error, _ []any) error {
 		for range 10 {
-			r, l := Request{Kind: "k"}, c.sender(DefaultQueue)
-			err := r.prepare(DefaultMaxPayload)
-			m := c.enqueueOne(&r)
-			if err = errors.Join(err, l.begin(t.Context(), m)); err != nil {
+			m, l := c.enqueueOne(plainJob()), c.sender(jobdata.DefaultQueue)
+			if err := l.begin(t.Context(), m); err != nil {
 				return err
 			}
 			others.Go(func() { _, _ = l.await(t.Context(), m) })
 		}
 		return send()
 	})
-	if _, err := c.Enqueue(t.Context(), Request{Kind: "k"}); err != nil {
+	if err := c.Enqueue(t.Context(), plainJob()).Err; err != nil {
 		t.Fatal(err)
 	}
 	others.Wait()
 	c.running.Wait()
-	if n := rdb.LLen(t.Context(), c.store.Keys.Of(DefaultQueue, "fifo")).Val(); n != 11 || c.sender(DefaultQueue).lone {
-		t.Errorf("%d jobs wait, want 11; the next caller counts as lone: %v", n, c.sender(DefaultQueue).lone)
+	if n := rdb.LLen(t.Context(), c.store.Keys.Of(jobdata.DefaultQueue, "fifo")).Val(); n != 11 || c.sender(jobdata.DefaultQueue).lone {
+		t.Errorf("%d jobs wait, want 11; the next caller counts as lone: %v", n, c.sender(jobdata.DefaultQueue).lone)
 	}
 }
 
@@ -168,10 +187,10 @@ func TestACancelledLoneCallerDoesNotWaitForRedis(t *testing.T) {
 		return send()
 	})
 	patient.Mark(server.Addr(), false)
-	_, err := c.Enqueue(ctx, Request{Kind: "k"})
+	err := c.Enqueue(ctx, plainJob()).Err
 	patient.Mark(server.Addr(), true)
 	admin.ClientUnpause(t.Context())
-	if !errors.Is(err, ErrUnknown) || !errors.Is(err, context.Canceled) {
+	if !errors.Is(err, jobdata.ErrUnknown) || !errors.Is(err, context.Canceled) {
 		t.Errorf("%v, want an unknown outcome of a cancelled call", err)
 	}
 }
@@ -185,9 +204,9 @@ func TestASenderOutlivesAPanicOfAHook(t *testing.T) {
 				t.Error("the panic has not reached the caller")
 			}
 		}()
-		_, _ = c.Enqueue(t.Context(), Request{Kind: "k"})
+		c.Enqueue(t.Context(), plainJob())
 	}()
-	if _, err := c.Enqueue(t.Context(), Request{Kind: "k"}); err != nil {
+	if err := c.Enqueue(t.Context(), plainJob()).Err; err != nil {
 		t.Error(err)
 	}
 }

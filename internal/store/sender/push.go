@@ -1,4 +1,4 @@
-package queue
+package sender
 
 import (
 	"context"
@@ -8,23 +8,28 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// isSingle reports whether the commands consist of one job that push.lua can store. push.lua is the fast path
-// of an enqueue, and checks only the Redis keys that it writes. Once a minute, and after an error, the sender
-// gives such a job to enqueue.lua instead, so that producers notice a broken queue.
+// Most batches consist of one plain job, such as the mail that a web request enqueues. This file sends such a job to
+// push.lua, which costs Redis much less than enqueue.lua. The client computes what it can in advance, and the script
+// checks only the Redis keys that it writes. If push.lua declines the job, the sender gives it to enqueue.lua.
+//
+// Once a minute, and after an error, the sender uses enqueue.lua even for a single job, so that producers notice a
+// broken queue.
+
+// isSingle reports whether the commands consist of one job that push.lua can store.
 func isSingle(commands ...*command) bool {
 	m := commands[0]
 	if len(commands) != 1 || len(m.jobs) != 1 || m.unique || m.replicas != 0 || m.rows != nil {
 		return false
 	}
-	job := &m.jobs[0]
-	if job.chosen && job.keyed == nil { // push.lua takes a chosen id only with an idempotency key
+	job := &m.jobs[0].Terms
+	if job.ChosenID && !job.IsKeyed { // push.lua takes a chosen id only with an idempotency key
 		return false
 	}
 	if job.Order == "" {
 		return true
 	}
 	// An ordered job that is delayed needs a number to keep its place: see numbered in transitions.lua.
-	return job.Delay == 0 && job.At.IsZero()
+	return job.Delay == 0 && !job.HasAt
 }
 
 // How many of the optional keys of push.lua a call must pass: scheduleKeys for a job with a due time, a
@@ -51,21 +56,21 @@ func appendRecord(b []byte, seq, ms int64, outcomes string) []byte {
 
 // push sends a job to push.lua with the current sequence number. Unless the reply is OK, the caller must send
 // the job to enqueue.lua with the same number.
-func (l *sender) push(ctx context.Context, r *Request, age int64) (store.Reply, error) {
+func (l *sender) push(ctx context.Context, r *Job, age int64) (store.Reply, error) {
 	p, minute := &l.pushCall, age/60_000
 	p.after = appendRecord(p.after[:0], l.seq, age, "O")
 	p.lastSecond = strconv.AppendInt(p.lastSecond[:0], 60*minute+59, 10)
 	p.counter = append(strconv.AppendInt(p.counter[:0], minute, 10), " enqueued"...)
-	terms := r.terms()
+	terms := &r.Terms
 	p.head = append(terms.AppendHead(p.head[:0]), ' ')
 	p.tail = append(append(terms.AppendOptions(p.tail[:0]), '\n'), r.Payload...)
 	var schedule []any
-	switch class := 9 - *r.Priority; {
-	case !r.At.IsZero():
-		schedule = []any{class, 0, jobdata.UnixMillis(r.At)}
-	case r.Delay != 0:
-		schedule = []any{class, jobdata.Millis(r.Delay), ""}
-	case *r.Priority != DefaultPriority, r.Group != "":
+	switch class := terms.Class(); {
+	case terms.HasAt:
+		schedule = []any{class, 0, terms.At}
+	case terms.Delay != 0:
+		schedule = []any{class, jobdata.Millis(terms.Delay), ""}
+	case terms.Priority != jobdata.DefaultPriority, terms.Group != "":
 		schedule = []any{class}
 	}
 	if p.start == nil {
@@ -73,7 +78,7 @@ func (l *sender) push(ctx context.Context, r *Request, age int64) (store.Reply, 
 	}
 	p.args = append(p.args[:0], p.start...)
 	switch {
-	case r.chosen:
+	case terms.ChosenID:
 		p.args = store.PushScript.AddOptional(p.args, l.c.store.Keys, l.queue, len(store.PushScript.Optional))
 	case p.allKeys:
 		p.args = store.PushScript.AddOptional(p.args, l.c.store.Keys, l.queue, capacityKeys)

@@ -1,4 +1,4 @@
-package queue
+package sender
 
 import (
 	"context"
@@ -19,7 +19,9 @@ import (
 
 // The limits of a batch and of its round trips.
 const (
-	batchItems = 500
+	// MaxJobs is the most jobs that share one call of enqueue.lua.
+	MaxJobs = 500
+
 	tryTimeout = 3 * time.Second // of one round trip
 
 	// maxQuestions is how often prepare repeats its call of ask after a broken connection.
@@ -225,81 +227,17 @@ func (l *sender) sendAndWaitReplicas(ctx context.Context, f *batch, replicas int
 	return r, nil
 }
 
-// enqueueCommand is the command that stores prepared requests of one queue. It keeps
-// them, and copies their payloads: a command that is repeated may outlive the
-// call that gave it.
-func enqueueCommand(jobs []Request) *command {
-	m := &command{script: store.EnqueueScript, jobs: jobs}
-	m.copyPayloads()
-	return m
-}
-
-// enqueueOne is enqueueCommand for one request. It reuses a command that giveBack has returned to the pool. Each
-// client has its own pool, because a channel that was made in a synctest bubble cannot be used outside that
-// bubble.
-func (c *Client) enqueueOne(r *Request) *command {
-	m, ok := c.singles.Get().(*command)
-	if !ok {
-		m = &command{script: store.EnqueueScript, jobs: make([]Request, 1), done: make(chan struct{}, 1)}
-	}
-	m.jobs[0] = *r
-	m.copyPayloads()
-	return m
-}
-
-// maxSpareBytes is the largest buffer that a command in the pool keeps.
-const maxSpareBytes = 16 << 10
-
-// giveBack puts a command of enqueueOne into the pool, unless it is still in flight. The
-// caller must not use it afterwards.
-func (c *Client) giveBack(m *command) {
-	if m.gone.Load() {
-		return
-	}
-	m.jobs[0] = Request{}
-	m.outcomes, m.err, m.stops = "", nil, nil
-	if cap(m.payloads) > maxSpareBytes {
-		m.payloads = nil
-	}
-	c.singles.Put(m)
-}
-
-// copyPayloads copies the payloads of the command's jobs into its own buffer. It also computes the totals of the
-// command: the number of jobs, their bytes, and the most replicas that any job waits for.
-func (m *command) copyPayloads() {
-	m.items, m.bytes, m.replicas, m.unique = len(m.jobs), 0, 0, false
-	for i := range m.jobs {
-		m.bytes += len(m.jobs[i].Payload)
-		if key := m.jobs[i].Unique; key != "" {
-			m.bytes, m.unique = m.bytes+32+2*len(key), true // enough for the encoded key
-		}
-		m.replicas = max(m.replicas, m.jobs[i].WaitReplicas)
-	}
-	if cap(m.payloads) < m.bytes {
-		m.payloads = make([]byte, 0, m.bytes)
-	}
-	m.payloads = m.payloads[:0]
-	for i := range m.jobs {
-		from := len(m.payloads)
-		if r := &m.jobs[i]; r.Unique != "" { // the end of the header, so that jobs with different keys share their terms
-			m.payloads = jobdata.AppendUniqueEnd(m.payloads, r.Kind, r.Unique)
-		}
-		m.payloads = append(m.payloads, m.jobs[i].Payload...)
-		m.jobs[i].Payload = m.payloads[from:]
-	}
-}
-
 // appendJobs appends the jobs of a batch as arguments of enqueue.lua. It passes ids and payloads as pointers,
 // which needs no allocation. The encoded options (see jobdata.Terms) are sent only when they differ from the previous
 // job's options.
 func appendJobs(args []any, batch []*command) []any {
-	var before jobdata.Terms
+	var before *jobdata.Terms
 	for _, m := range batch {
 		for i := range m.jobs {
 			r := &m.jobs[i]
-			if terms := r.terms(); terms != before {
-				args = append(args, "", terms.Encode())
-				before = terms
+			if before == nil || r.Terms != *before {
+				args = append(args, "", r.Terms.Encode())
+				before = &r.Terms
 			}
 			id := &r.ID
 			if m.rows != nil {

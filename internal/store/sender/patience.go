@@ -1,4 +1,4 @@
-package queue
+package sender
 
 import (
 	"math/rand/v2"
@@ -8,8 +8,12 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// sharedPatience is how far apart the retry deadlines of the commands in one batch may be. "Patience" is
-// Options.Patience: how long the client retries a command while Redis does not answer.
+// This file decides how long a command is repeated while Redis does not answer. Suppose that this time, the client's
+// patience, is 10 seconds, and that Redis is down for a minute. The first batch gives up after 10 seconds. A command
+// that was queued behind it at second 1 does not get 10 more seconds, but gives up at second 11. So in a long outage
+// each caller waits about as long as the patience, and not for all batches before its own.
+
+// sharedPatience is how far apart the retry deadlines of the commands in one batch may be.
 const sharedPatience = 2 * time.Second
 
 // patienceEnd returns the time until which a batch is retried. Normally the patience starts when the batch is
@@ -19,7 +23,7 @@ func (l *sender) patienceEnd(f *batch) time.Time {
 	if l.gaveUp {
 		return f.commands[len(f.commands)-1].patienceEnd
 	}
-	return time.Now().Add(l.c.opts.Patience)
+	return time.Now().Add(l.c.patience)
 }
 
 // beforeCommand makes a call that must succeed before a batch is sent. It retries the call for as long as the

@@ -1,4 +1,4 @@
-package queue
+package sender
 
 import (
 	"context"
@@ -9,9 +9,18 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
+
+// Suppose that three goroutines enqueue into one queue. The first finds the sender idle, and its command leaves at
+// once with the sequence number 17. The other two arrive while that command is in flight, so they wait and then share
+// the call with the number 18. If the reply to a call is lost, the sender repeats the call with the same number, and
+// sends nothing else until it knows the outcome or gives up.
+//
+// This file contains that loop. It also keeps the queue in the registry of queues, because nodes and operators find
+// a queue only there.
 
 // registeredFor is how long a sender assumes that its queue is registered. go-redis
 // replaces a broken idle connection without an error, so the sender would not notice that
@@ -48,7 +57,7 @@ type sender struct {
 	limit         directLimit
 }
 
-// command is the request of one caller. When done has a value, outcomes and err belong to
+// command is the request of one caller: a Command, or jobs to store. When done has a value, outcomes and err belong to
 // the caller.
 type command struct {
 	script   *store.Script
@@ -59,10 +68,12 @@ type command struct {
 
 	patienceEnd time.Time // the retry deadline; used only if the previous batch has given up
 
-	jobs     []Request // the jobs that the command stores, if any
+	jobs     []Job     // the jobs that the command stores, if any
 	payloads []byte    // the payloads of jobs, concatenated
 	unique   bool      // one of jobs has a unique key
 	rows     *rowBatch // nil unless the jobs come from an outbox; such a command shares no batch
+
+	isPooled bool // the command comes from enqueueOne
 
 	stops *store.Stops // of the caller's batch, if this is one job of it and has a group
 	at    int          // its position there
@@ -72,15 +83,6 @@ type command struct {
 	outcomes string
 	owners   []string // by job: the id that holds its key, if it is a duplicate
 	err      error
-}
-
-func (c *Client) sender(queue string) *sender {
-	if l, ok := c.senders.Load(queue); ok {
-		return l.(*sender)
-	}
-	plain := &Client{clientState: c.clientState} // a sender outlives this call, so it must not keep its call options
-	l, _ := c.senders.LoadOrStore(queue, &sender{c: plain, queue: queue})
-	return l.(*sender)
 }
 
 // do sends a command and waits for its outcomes. If ctx ends first, a command that was not yet sent is dropped,
@@ -121,7 +123,7 @@ func (l *sender) await(ctx context.Context, m *command) (string, error) {
 	case <-m.done: // at the same moment
 		return m.outcomes, m.err
 	default:
-		return "", fmt.Errorf("%w: %w", ErrUnknown, &store.EndedError{Why: store.EndOf(ctx), Sent: true})
+		return "", fmt.Errorf("%w: %w", jobdata.ErrUnknown, &store.EndedError{Why: store.EndOf(ctx), Sent: true})
 	}
 }
 
@@ -132,9 +134,9 @@ func (l *sender) put(m *command) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.c.isClosed() {
-		return ErrClosed
+		return jobdata.ErrClosed
 	}
-	m.patienceEnd = time.Now().Add(l.c.opts.Patience)
+	m.patienceEnd = time.Now().Add(l.c.patience)
 	l.waiting = append(l.waiting, m)
 	if !l.busy {
 		l.busy = true
@@ -211,7 +213,7 @@ func (l *sender) fill(f *batch, lone bool) bool {
 		if n > 0 { // the first command always fits
 			// The reply to a command without items cannot be split, and outbox rows have arguments of their own.
 			needsOwnBatch := m.items == 0 || first.items == 0 || m.rows != nil || first.rows != nil
-			isFull := items > batchItems || bytes > store.MaxBatchBytes
+			isFull := items > MaxJobs || bytes > store.MaxBatchBytes
 			if m.script != first.script || needsOwnBatch || isFull || l.mayWaitLonger(m, first) {
 				break
 			}
@@ -239,7 +241,7 @@ func (l *sender) deliver(f *batch, outcomes string, err error) {
 				n = len(outcomes)
 			}
 			if n > len(outcomes) {
-				m.err = fmt.Errorf("%w: the outcomes of this turn are not kept", ErrUnknown)
+				m.err = fmt.Errorf("%w: the outcomes of this turn are not kept", jobdata.ErrUnknown)
 				n = len(outcomes)
 			}
 			m.outcomes, outcomes = outcomes[:n], outcomes[n:]
@@ -262,7 +264,7 @@ func (l *sender) decide(f *batch) (string, error) {
 	return l.repeat(ctx, f, false)
 }
 
-// repeat sends an encoded batch again and again, until its outcome is known, Options.Patience has passed, or
+// repeat sends an encoded batch again and again, until its outcome is known, the patience has passed, or
 // every caller has left. unknown says that an earlier copy of the batch may have reached Redis.
 func (l *sender) repeat(ctx context.Context, f *batch, unknown bool) (string, error) {
 	replicas := 0
@@ -311,7 +313,7 @@ func (l *sender) repeat(ctx context.Context, f *batch, unknown bool) (string, er
 		}
 		unknown = true
 		if time.Now().After(until) || abandoned(f.commands) || !l.pause(try) {
-			return "", fmt.Errorf("%w: %w", ErrUnknown, err)
+			return "", fmt.Errorf("%w: %w", jobdata.ErrUnknown, err)
 		}
 	}
 }
@@ -340,7 +342,7 @@ func (l *sender) ensureRegistered(ctx context.Context, s *store.Script) error {
 func (l *sender) renewRegistration(ctx context.Context, s *store.Script) error {
 	ctx, cancel := context.WithTimeout(ctx, tryTimeout/3)
 	defer cancel()
-	if err := l.ensureRegistered(ctx, s); err != nil && !isOutage(err) {
+	if err := l.ensureRegistered(ctx, s); err != nil && !store.IsOutage(err) {
 		return err
 	}
 	return nil
@@ -372,7 +374,7 @@ func (l *sender) recreateQueue(ctx context.Context, f *batch) error {
 	err := l.beforeCommand(f, func() error {
 		limited, cancel := context.WithTimeout(ctx, tryTimeout)
 		defer cancel()
-		return l.c.restore(limited, l.queue)
+		return l.c.Restore(limited, l.queue)
 	})
 	if err != nil {
 		return err
@@ -386,13 +388,13 @@ func (l *sender) answer(r store.Reply, err error, unknown bool) (string, error) 
 	case "OK":
 		return r.Str(2), err
 	case "RETIRED":
-		err = fmt.Errorf("%w: the queue is removed again and again", ErrWrongState)
+		err = fmt.Errorf("%w: the queue is removed again and again", jobdata.ErrWrongState)
 		if unknown { // an earlier copy may still arrive
-			return "", fmt.Errorf("%w: %w", ErrUnknown, err)
+			return "", fmt.Errorf("%w: %w", jobdata.ErrUnknown, err)
 		}
 		return "", err
 	case "OLD":
-		return "", fmt.Errorf("%w: the command was more than 5 min old when Redis got it", ErrUnknown)
+		return "", fmt.Errorf("%w: the command was more than 5 min old when Redis got it", jobdata.ErrUnknown)
 	}
-	return "", fmt.Errorf("%w: %w", ErrUnknown, ErrStale)
+	return "", fmt.Errorf("%w: %w", jobdata.ErrUnknown, jobdata.ErrStale)
 }
