@@ -16,28 +16,33 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// An operator's "kelpie jobs edit" can be killed at any step, even while it moves jobs from one queue to another.
+// No job may then be lost or exist twice, and the same command must finish the work when it is run again. To test
+// that, a run keeps editing its jobs with the real command, and kills the command at the steps that matter.
+
 // editor runs "kelpie jobs edit", one command at a time. It kills most commands, and then repeats them.
 // Each command sets a priority, so that the judge can tell from each run of a job whether it was edited.
 type editor struct {
 	*run
 	rand  *rand.Rand
 	calls *history.Writer
-	n     int // of the last call in the history
+	n     int // the number of the last call in the history
 }
 
-// edit is a command, with its first line in the history.
+// edit is one command. Op is the line that records its start in the history.
 type edit struct {
 	history.Op
-	args []string // that select the jobs, and set a payload
+	args []string // the arguments that select the jobs, and may set a payload
 
-	sendersBefore int64 // of its queue
+	sendersBefore int64 // the result of senders for its queue before the command started
 }
 
 func editOfAll(q, newKind, target string) edit {
 	return edit{Op: history.Op{Queue: q, Kind: newKind, Target: target}, args: []string{"--all"}}
 }
 
-// editOfUnknown gives the jobs without a handler their kind back.
+// editOfUnknown returns an edit that gives the jobs of the unknown kind, which has no handler, their real kind
+// back.
 func editOfUnknown(q, target string) edit {
 	return edit{Op: history.Op{Queue: q, Kind: load.Kind.Name(), Target: target}, args: []string{"--kind", evidence.UnknownKind}}
 }
@@ -45,7 +50,8 @@ func editOfUnknown(q, target string) edit {
 // killPoint reports whether the moment has come to kill a command.
 type killPoint func(context.Context, edit) bool
 
-// leastRounds is how many rounds a slow machine makes, so that enough kills hit a move. Dead jobs are left for them.
+// leastRounds is how many rounds are made even if the run's duration is over, so that enough kills hit a move on a
+// slow machine. The queues then still contain dead jobs to move.
 const leastRounds = 5
 
 // operateEdits edits jobs until the run's duration is over. Then it gives each job its handler back.
@@ -67,8 +73,8 @@ func (r *run) operateEdits(ctx context.Context) error {
 	return err
 }
 
-// round moves all jobs to a queue and corrects one payload there. Then it takes the handler from the jobs
-// of that queue, and gives it back.
+// round moves all jobs of one queue to another queue, and changes one payload there. Then it gives the jobs of that
+// queue a kind without a handler, and changes their kind back.
 func (o *editor) round(ctx context.Context) error {
 	queues := o.plan.Settings.Queues
 	at := o.rand.Perm(len(queues))
@@ -102,7 +108,8 @@ func (o *editor) editPayload(ctx context.Context, op history.Op) error {
 	return o.killAndRepeat(ctx, edit{Op: op, args: []string{job.ID, "--set-payload", string(task.Seal())}})
 }
 
-// restoreKinds repeats its command while jobs are left. It cannot edit those that a node has just claimed.
+// restoreKinds gives all jobs of a queue their real kind back. It repeats the command while jobs are left, because
+// a job that a node has just claimed cannot be edited.
 func (o *editor) restoreKinds(ctx context.Context, q string) error {
 	for end := time.Now().Add(o.plan.Settings.Settle); time.Now().Before(end); {
 		left, err := o.space.Count(ctx, q, queue.Unfinished, queue.Filter{Kinds: []string{evidence.UnknownKind}})
@@ -116,8 +123,9 @@ func (o *editor) restoreKinds(ctx context.Context, q string) error {
 	return nil // the judge finds the jobs
 }
 
-// killAndRepeat kills a command at some points, and then lets it run to its end. Jobs that have
-// arrived can run and end in the pauses.
+// killAndRepeat starts a command and kills it, once or twice, and then lets the same command run to its end. It
+// pauses for up to 200 ms after each start, so that jobs that have arrived in the new queue can run and end
+// meanwhile.
 func (o *editor) killAndRepeat(ctx context.Context, e edit) error {
 	e.Priority = o.rand.IntN(10)
 	points := []killPoint{o.hasBegun}
@@ -153,7 +161,8 @@ func (o *editor) hasLeft(ctx context.Context, e edit) bool {
 	return o.rdb.HExists(ctx, o.space.Store().Key(e.Queue, "meta"), "transfers").Val()
 }
 
-// hasArrived reports that the new queue has such jobs too.
+// hasArrived reports that jobs on their way have reached the target queue, while the old queue still records their
+// transfer.
 func (o *editor) hasArrived(ctx context.Context, e edit) bool {
 	all, _ := o.space.Store().Transfers(ctx, e.Queue)
 	if len(all) == 0 {
@@ -163,7 +172,8 @@ func (o *editor) hasArrived(ctx context.Context, e edit) bool {
 	return o.rdb.ZScore(ctx, o.space.Store().Key(e.Target, "relayed"), receipt).Err() == nil
 }
 
-// command runs a command between its two lines in the history. point may be nil.
+// command runs an edit, and records its start and its end in the history. It kills the process at point, unless
+// point is nil.
 func (o *editor) command(ctx context.Context, e edit, point killPoint) error {
 	now, err := o.space.Store().NowOf(ctx, e.Queue)
 	if err != nil {
@@ -172,7 +182,7 @@ func (o *editor) command(ctx context.Context, e edit, point killPoint) error {
 	o.n++
 	e.sendersBefore = o.senders(ctx, e.Queue)
 	e.T, e.Phase, e.Client, e.N, e.Verb, e.By = history.Now(), history.Invoke, "editor", o.n, evidence.EditVerb, load.ByCLI
-	e.Due = now.UnixMilli() + 1 // after the last step of the command before, and a program needs longer to start
+	e.Due = now.UnixMilli() + 1 // later than the previous command's last step, and earlier than this process can start
 	if err := o.calls.Write(e.Op); err != nil {
 		return err
 	}
@@ -212,8 +222,8 @@ func (e edit) commandLine() []string {
 	return args
 }
 
-// killAt kills a command at a point. The steps of a move follow each other faster than a watcher
-// can react. So a command that has begun runs in short slices, and is frozen while point asks Redis.
+// killAt kills a command when point returns true. The steps of a move follow each other faster than a watcher can
+// react. So once the command has begun, it runs only for 200 µs at a time, and is frozen while point asks Redis.
 func (o *editor) killAt(ctx context.Context, child *process.Child, e edit, point killPoint) {
 	for ; !child.HasEnded() && ctx.Err() == nil; precisetimer.Sleep(200 * time.Microsecond) {
 		if !o.hasBegun(ctx, e) {

@@ -16,15 +16,20 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// In a scenario with flows, the run acts as the application that starts them, and as the operator who retries or
+// cancels them. The package load plans the flows, and this file makes the calls and records each one in the
+// history. At the end it reads the state of every flow, so that the judge can compare that state with the jobs that
+// really ran.
+
 // flowCallTimeout is how long a start, a retry or a cancel may take. It outlasts a failover.
 const flowCallTimeout = 15 * time.Second
 
 // flowOperator starts, retries and cancels the flows of a run. It repeats no call.
 type flowOperator struct {
-	name  string // of the client in the history
+	name  string // the client's name in the history
 	space *queue.Client
 	calls *history.Writer
-	n     atomic.Int64 // of the last call in the history
+	n     atomic.Int64 // the number of the last call in the history
 }
 
 // operateFlows makes the planned calls until the run's duration is over. They go through the
@@ -61,7 +66,8 @@ func (r *run) operateFlows(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// operate makes the calls of one flow. None begins after planned has ended.
+// operate starts one flow, and then makes its planned retries and cancels. A call without a pause waits for the end
+// of the flow. No call begins after the context planned has ended.
 func (o *flowOperator) operate(ctx, planned context.Context, f load.Flow) error {
 	var flow *flows.Flow
 	err := o.call(ctx, history.Op{Verb: history.StartFlow, ID: f.ID, Graph: &f.Graph}, func(ctx context.Context, name string) (err error) {
@@ -81,7 +87,8 @@ func (o *flowOperator) operate(ctx, planned context.Context, f load.Flow) error 
 	return err
 }
 
-// call runs do between the two lines of a call. An error means that they could not be written.
+// call runs do, and records its start and its end in the history. It returns an error only if the history could not
+// be written.
 func (o *flowOperator) call(ctx context.Context, op history.Op, do func(ctx context.Context, name string) error) error {
 	op, err := o.invoke(op)
 	if err != nil {
@@ -99,7 +106,7 @@ func (o *flowOperator) invoke(op history.Op) (history.Op, error) {
 	return op, o.calls.Write(op)
 }
 
-// start starts a flow. Its payloads name the call.
+// start starts a flow. Each payload contains the name of the call, so that the judge can trace a job back to it.
 func (o *flowOperator) start(ctx context.Context, f load.Flow, call string) (*flows.Flow, error) {
 	d, err := flows.NewDraft(o.space, f.ID, 0)
 	if err != nil {

@@ -18,8 +18,12 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// followers read the output of each job through the HTTP API of the nodes, as applications do.
-// Their methods do nothing for nil.
+// An application can follow the output of a running job through the HTTP API. It must get that output whole and in
+// order, even if nodes die meanwhile. So a run follows each job that it sees active, and changes to the next node
+// whenever a request fails. At the end it reads each output again, and records all that it received for the judge.
+
+// followers are the readers of output in a run. In a scenario whose jobs write no output the pointer is nil, and
+// finish and close then do nothing.
 type followers struct {
 	*run
 	http    *http.Client
@@ -104,7 +108,8 @@ func (f *followers) follow(ctx context.Context, got evidence.Followed, node int)
 	f.seen = append(f.seen, got)
 }
 
-// isWarned reports that the log of a job says that the end of its output is missing. It waits while Redis is away.
+// isWarned reports whether the log of a job warns that some of its output could not be stored. While Redis does not
+// answer, it tries again each second.
 func (f *followers) isWarned(ctx context.Context, got evidence.Followed) bool {
 	for {
 		job, err := f.space.Job(ctx, got.Queue, got.ID)
@@ -114,7 +119,8 @@ func (f *followers) isWarned(ctx context.Context, got evidence.Followed) bool {
 	}
 }
 
-// readAgain reads each output once more: a late write must not change it.
+// readAgain reads the output of each ended job once more, because a late write by an old attempt must not have
+// changed it.
 func (f *followers) readAgain(ctx context.Context) {
 	ended := slices.DeleteFunc(slices.Clone(f.seen), func(got evidence.Followed) bool { return !got.HasEnded })
 	for some := range slices.Chunk(ended, 20) {
@@ -125,7 +131,7 @@ func (f *followers) readAgain(ctx context.Context) {
 		f.running.Wait()
 		hasFailed := limited.Err() != nil
 		cancel()
-		if hasFailed { // the judge finds these readers
+		if hasFailed { // the judge reports the readers that did not finish
 			return
 		}
 	}
@@ -151,7 +157,7 @@ func (f *followers) read(ctx context.Context, node int, path string, answer *out
 	return res.StatusCode
 }
 
-// finish waits for the followers, and records what they and the late readers have got.
+// finish waits for the followers, reads the outputs again, and writes what all readers received into the history.
 func (f *followers) finish(ctx context.Context) error {
 	if f == nil {
 		return nil

@@ -13,6 +13,10 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// Limits, rates and pauses of groups must hold while an operator changes them and nodes die. In a scenario with
+// groups, the run plays that operator. It also clears away the dead jobs that block ordered groups, because the
+// jobs behind them would otherwise never end.
+
 // groupsInterval is the time between two changes of the groups of a queue.
 const groupsInterval = 300 * time.Millisecond
 
@@ -24,9 +28,9 @@ type groupOperator struct {
 	queue  string
 	rand   *rand.Rand
 	calls  *history.Writer
-	n      int             // of the last call in the history
+	n      int             // the number of the last call in the history
 	paused string          // the group that is paused now
-	tried  map[string]bool // the dead heads that were retried
+	tried  map[string]bool // the dead heads (first jobs of ordered groups) that were retried
 }
 
 // operateGroups runs the operator of the i-th queue until ctx ends.

@@ -9,6 +9,10 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// A scenario can change the settings of a queue while its jobs run. A queue with groups gets the operator in
+// groups.go. The scenario's limited queue gets a limit or a rate that comes and goes each second, which tests
+// workers that prefetch jobs.
+
 // limitsInterval is how long a queue has a limit or a rate, and how long it then has none.
 const limitsInterval = time.Second
 
@@ -24,8 +28,8 @@ func (r *run) operateQueue(ctx context.Context, i int) error {
 	return nil
 }
 
-// awaitQueue waits until a queue exists, and returns false if ctx ends first. Where only pull
-// workers serve a queue, it begins with its first job.
+// awaitQueue waits until a queue exists, and returns false if ctx ends first. A queue that only pull workers serve
+// does not exist before its first job.
 func (r *run) awaitQueue(ctx context.Context, name string) bool {
 	for {
 		if _, err := r.space.Queue(ctx, name); !errors.Is(err, queue.ErrNoQueue) {
@@ -37,9 +41,9 @@ func (r *run) awaitQueue(ctx context.Context, name string) bool {
 	}
 }
 
-// operateLimits gives a queue limits and then rates, until the run's duration is over. Both are below
-// what the workers can do. The judge reads them from the log. Rates come last: after one, a queue
-// gives no job ahead until it was empty.
+// operateLimits sets and removes a limit of 1 to 5 active jobs, and in the last third of the run a rate of 10 to 50
+// jobs. Both are below what the workers can do, and the judge reads them from the log. The rates come last, because
+// a queue that has had a rate lets no worker prefetch until the queue has been empty.
 func (r *run) operateLimits(ctx context.Context, name string) error {
 	limit := func(n int) error { return r.space.Limit(ctx, name, n) }
 	rate := func(n int) error { return r.space.LimitRate(ctx, name, queue.Rate{Jobs: 10 * n}) }

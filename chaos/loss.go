@@ -8,6 +8,9 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 )
 
+// If Redis loses writes, Kelpie must tell the operator, and it must raise no such alarm otherwise. So at its end a
+// run reads the problems that "kelpie top" would show, and keeps those about lost data for the judge.
+
 // announceWithin is how long nodes may take to reconnect after the last fault and report a loss.
 const announceWithin = 3 * time.Second
 

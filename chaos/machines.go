@@ -11,8 +11,9 @@ import (
 	"github.com/kelpiehq/kelpie/internal/lab/machines"
 )
 
-// machineStore starts Redis and a Sentinel beside each of the first three nodes, and gives the
-// nodes an outbox.
+// machineStore sets up Redis for the scenarios that test a deployment on three machines. It starts a Redis and a
+// Sentinel beside each of the first three nodes, so that one fault can hit all processes of a machine. It also
+// gives the nodes an outbox, whose rows become part of the load.
 func machineStore(ctx context.Context, r *run) (runRedis, error) {
 	var err error
 	if r.outbox, err = rows.Open(ctx, filepath.Join(r.Dir, "outbox.db")); err != nil {

@@ -13,15 +13,19 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// provoker makes the calls for situations that random work meets only by luck. Its calls pass no
-// proxy, so no fault of a command hits them.
+// Some bugs show only in a situation that random work meets by luck, such as the cancel of a job whose node has
+// just died. A scenario lists such situations among its needs, and the run is UNKNOWN if they did not occur. So the
+// run creates them on purpose, with calls that are timed to its faults.
+
+// provoker makes those calls. They do not pass through a proxy, so no fault that drops or repeats commands hits
+// them.
 //
-// After the kill of a node, its jobs and its lock stay untouched until it has been silent for
-// Settings.Silence. So a call right after the kill comes before the recovery.
+// After a node is killed, its jobs and its lock stay untouched until it has been silent for Settings.Silence. So a
+// call right after the kill comes before the recovery.
 type provoker struct {
 	flowOperator
 	plan  *history.Run
-	flows []string // ids of those that it has started
+	flows []string // the ids of the flows that it has started
 }
 
 // noteKill passes the event of a kill on to provoke. It never blocks.
@@ -35,8 +39,8 @@ func (r *run) noteKill(e history.FaultEvent) {
 	}
 }
 
-// provoke creates the situations of package chance that the scenario needs, until the run's
-// duration is over.
+// provoke creates the situations that the scenario needs, until the run's duration is over. Their names are in
+// chaos/internal/evidence.
 func (r *run) provoke(ctx context.Context) error {
 	calls, err := history.Append(filepath.Join(r.Dir, history.ClientFile))
 	if err != nil {
@@ -84,7 +88,8 @@ func (p *provoker) removeBeforeStep(ctx context.Context) error {
 	return p.operate(ctx, ctx, f)
 }
 
-// lostLooksLead is how long before the planned loss of replies its flows start.
+// lostLooksLead is how long before the planned loss of replies endDuringLostLooks starts its flows. A "look" is the
+// call flowlook.lua, with which the sweeper asks how the jobs of flows have ended.
 const lostLooksLead = 2 * time.Second
 
 // lostLooksTimer fires lostLooksLead before the replies of flowlook.lua get lost. It is nil if the
@@ -98,8 +103,9 @@ func (p *provoker) lostLooksTimer(begin time.Time) <-chan time.Time {
 	return nil
 }
 
-// endDuringLostLooks starts flows whose first jobs complete in turn while the replies get lost. The
-// sweeper enqueues no job then, so they must run already. A fault begins up to a heartbeat late.
+// endDuringLostLooks starts flows whose first jobs complete one after the other while the replies to looks get
+// lost. The jobs must be running before the fault, because the sweeper enqueues no job during it. They run for an
+// extra heartbeat, because the fault can begin that much later than planned.
 func (p *provoker) endDuringLostLooks(ctx context.Context) error {
 	const count, gap = 8, 200 * time.Millisecond
 	for i := range count {

@@ -1,5 +1,6 @@
-// Package chaos runs real nodes on a real Redis, breaks them by a plan, and lets a
-// judge check what they left behind.
+// Package chaos checks that Kelpie keeps its promises while things break. It runs real nodes on a real Redis,
+// injects faults by a plan, and records what happens. A checker, the judge, then tests that history against
+// Kelpie's rules. These packages do the parts:
 //
 //	scenario   the plan of faults, drawn from a seed
 //	load       the jobs, their producers, and the handler
@@ -28,8 +29,7 @@
 // A run that is interrupted repairs what it broke, ends its processes and keeps its
 // folder. It has no final.json, so its verdict is UNKNOWN at best.
 //
-// The binary under test is a path, so that the judge of a good build can test a build
-// with a planted bug.
+// The binary under test is given as a path, so that the judge of a good build can test a build with a planted bug.
 package chaos
 
 import (
@@ -57,13 +57,13 @@ import (
 // Options of a run.
 type Options struct {
 	Scenario scenario.Scenario
-	Draw     scenario.Options // Foreign follows from Redis
+	Draw     scenario.Options // for drawing the plan; Run sets Foreign if Redis is given
 	Redis    string           // address of the user's own Redis; "": the run starts one
-	Dir      string           // of the history; it must not hold another one
+	Dir      string           // the folder of the history; it must not hold another run
 	Kelpie   string           // path of the binary under test
-	Skewed   string           // path of the same with a clock that can be off; "": built if it is needed
+	Skewed   string           // path of a build whose clock can be set wrong; "": built if it is needed
 	Netns    bool             // a network namespace for each node: needs root and Linux
-	Command  string           // that repeats the run, for people
+	Command  string           // the command line that repeats the run, shown in the report
 	Version  string           // of the binary that judges
 	Commit   string
 
@@ -86,11 +86,11 @@ type Progress struct {
 	Seed     uint64
 	Step     string // starting, striking, settling, stopping, judging
 	Elapsed  time.Duration
-	Duration time.Duration // of faults and work
+	Duration time.Duration // the planned time of faults and work
 	Struck   int           // faults that have begun
 	Planned  int
 	Now      []string // kinds of the current faults
-	Accepted int64    // jobs in the queues, with those that ended
+	Accepted int64    // jobs that were enqueued, including those that have ended
 	Ended    int64
 	Active   int64
 	Sweeper  string // name of the node; "": unknown
@@ -208,8 +208,8 @@ func (r *run) planOldNodes(ctx context.Context) error {
 // save writes run.json as it is now.
 func (r *run) save() error { return history.Save(filepath.Join(r.Dir, history.RunFile), r.plan) }
 
-// removeData removes the data of the run's own Redis, or its keys in the user's. After
-// a violation they are kept.
+// removeData removes the data of the run's own Redis, or the run's keys in the user's Redis. After a FAIL they are
+// kept, so that the user can inspect them.
 func (r *run) removeData(ctx context.Context, verdict string) error {
 	switch {
 	case verdict == check.Fail && r.Redis != "":

@@ -25,21 +25,26 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
+// The user describes an application with shell commands: one starts a copy of it, one enqueues the load, and one
+// checks the outcome. This file runs those commands, and the Kelpie nodes that serve the API to them. Environment
+// variables such as KELPIE_REDIS point each command at the run's own Redis. A copy that ends is started again, as a
+// supervisor would do in production.
+
 const host = "127.0.0.1"
 
-// appCopy is one copy of the application. It keeps its number and its addresses over restarts.
+// appCopy is one copy of the application. It keeps its number and its addresses when its process is restarted.
 type appCopy struct {
 	number int
 	redis  string // URL of its proxy
 	api    string // HOST:PORT
 	port   string
 
-	command string // of the user, with which it starts; "" for a node of the run
+	command string // the user's shell command; "" if the copy is a "kelpie node"
 	child   *process.Child
-	since   time.Time // the start of child
-	joined  bool      // child has reached the run
-	again   bool      // child is not the first one with its command
-	fault   *fault    // that it is under, or nil
+	since   time.Time // when child was started
+	joined  bool      // child has contacted the run's Redis or node
+	again   bool      // child is a restart of the same command
+	fault   *fault    // the fault that is hitting the copy, or nil
 }
 
 func (c *appCopy) String() string { return "copy " + strconv.Itoa(c.number) }
@@ -80,10 +85,11 @@ func (r *run) start(ctx context.Context, redisAddr string) (err error) {
 	if err := r.awaitJoins(ctx); err != nil || r.Worker != "" {
 		return err
 	}
-	return r.startNode(ctx, "api", r.redis, r.api) // only now the prefix is known
+	return r.startNode(ctx, "api", r.redis, r.api) // this node needs the prefix that the copies have revealed
 }
 
-// startProxy returns the URL of a new proxy. c is the copy that uses it, or nil.
+// startProxy starts a proxy in front of Redis, and returns its URL. c is the copy that uses the proxy, or nil for
+// the proxy of the load and the check.
 func (r *run) startProxy(ctx context.Context, redisAddr string, names *proxy.Names, c *appCopy) (string, error) {
 	p, err := proxy.Listen(host+":0", func() string { return redisAddr }, names)
 	if err != nil {
@@ -107,8 +113,9 @@ func (r *run) startProxy(ctx context.Context, redisAddr string, names *proxy.Nam
 	return redisserver.URL(p.Addr(), ""), nil
 }
 
-// freePort aborts the run if there is none. A command listens only later. So runs take even ports,
-// and hold the next UDP port until ctx ends: that keeps them from choosing the same one.
+// freePort returns a free TCP port, and aborts the run if there is none. The command that gets the port listens on
+// it only later, so another run on this machine could choose the same port meanwhile. To prevent that, all runs
+// choose even ports, and reserve each one by holding the next UDP port until ctx ends.
 func (r *run) freePort(ctx context.Context) string {
 	for range 1000 {
 		port, err := redisserver.FreePort(host)
@@ -124,7 +131,7 @@ func (r *run) freePort(ctx context.Context) string {
 	return "0"
 }
 
-// addresses returns the variables that lead a command to this run.
+// addresses returns the environment variables that point a command at this run's Redis, API and folder.
 func (r *run) addresses(redisURL, api string) []string {
 	env := []string{
 		"KELPIE_REDIS=" + redisURL, "KELPIE_API=http://" + api, "KELPIE_CONFIG=off",
@@ -138,17 +145,19 @@ func (r *run) addresses(redisURL, api string) []string {
 	return env
 }
 
-// shell returns a command of the user.
+// shell returns a command that runs a line of the user in /bin/sh.
 func (r *run) shell(name, line string, env []string) process.Command {
 	return process.Command{Name: name, Program: "/bin/sh", Args: []string{"-c", line}, Env: env, Dir: r.workDir}
 }
 
-// node returns the command of a node of the run. It has the user's configuration if there is one.
+// node returns the command line of a "kelpie node" of the run. The node gets the user's configuration if there is
+// one, unless it only serves the API.
 func (r *run) node(ctx context.Context, name, redisURL, api string) process.Command {
 	env := r.addresses(redisURL, api)
 	c := process.Command{Name: name, Program: r.Kelpie, Dir: r.workDir}
 	c.Args = []string{"node", "--name", name, "--gossip", net.JoinHostPort(host, r.freePort(ctx))}
-	c.Env = append(slices.Clone(env), "STATE_DIRECTORY=") // that of a CI service is not for several nodes
+	// several nodes must not share the state directory of a CI service
+	c.Env = append(slices.Clone(env), "STATE_DIRECTORY=")
 	onlyAPI := name == "api" && r.Config != nil
 	if !onlyAPI && r.Outbox != "" {
 		c.Env = append(c.Env, "KELPIE_OUTBOX="+r.Outbox)
@@ -158,8 +167,9 @@ func (r *run) node(ctx context.Context, name, redisURL, api string) process.Comm
 		return c
 	}
 	c.Args = append(c.Args, "--config", r.config)
-	// A node hides its variables from programs. Without them a program that enqueues would find
-	// the configuration of this machine.
+	// A node hides its own environment variables from the programs that it runs as handlers, so "env" sets them
+	// again. Otherwise a program that enqueues would use the configuration of this machine, and not the run's
+	// Redis.
 	for kind, line := range r.Programs {
 		text, _ := json.Marshal(slices.Concat([]string{"env"}, env, line)) // texts cannot fail
 		c.Args = append(c.Args, "--command", kind+"="+string(text))
@@ -212,8 +222,8 @@ func isReady(ctx context.Context, api string) bool {
 	return response.StatusCode == http.StatusOK
 }
 
-// copyCommand returns the command of a copy. The gossip port is new at each start: the old one
-// must refuse connections, or a death is noticed only after the lease.
+// copyCommand returns the command that starts a copy. The copy gets a new gossip port at each start. The old port
+// must refuse connections, because the other nodes would otherwise notice the death only when the lease ends.
 func (r *run) copyCommand(ctx context.Context, c *appCopy, line string) process.Command {
 	name, own := "copy-"+strconv.Itoa(c.number), []string{"KELPIE_COPY=" + strconv.Itoa(c.number), "PORT=" + c.port}
 	if line == "" {
@@ -225,7 +235,8 @@ func (r *run) copyCommand(ctx context.Context, c *appCopy, line string) process.
 	return r.shell(name, line, append(r.addresses(c.redis, c.api), own...))
 }
 
-// supervise keeps a copy running until ctx ends.
+// supervise keeps a copy running until ctx ends. If the first process of a command ends before it has joined, the
+// command is taken to be wrong, and the run is aborted.
 func (r *run) supervise(ctx context.Context, c *appCopy) {
 	for ctx.Err() == nil {
 		r.mu.Lock()
@@ -322,7 +333,8 @@ func (r *run) runCommand(ctx context.Context, name, line string) (output []strin
 	return output, err
 }
 
-// moreLines says how long the output of a process is, if outcome shows only a part.
+// moreLines returns a remark with the number of lines that a process has printed, because outcome shows only the
+// last line. It returns "" if there is only one line.
 func moreLines(child *process.Child) string {
 	text, _ := os.ReadFile(child.Log()) // outcome shows the error
 	if n := bytes.Count(bytes.TrimSpace(text), []byte("\n")) + 1; n > 1 {

@@ -9,11 +9,14 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/internal/overlap"
 )
 
+// An application may enqueue a reminder that is due tomorrow. A run cannot wait that long, but should test that
+// handler too. So after the load it makes such jobs due, one kind at a time.
+
 // advanceDelayed makes the delayed jobs of one kind due, and reports whether there were any. The
 // caller has waited until all other jobs have ended.
 //
-// The kind with the earliest job comes first, since its handler may cancel later jobs. Each kind has
-// one turn, so a job that enqueues its own successor does not keep the run going.
+// The kind with the earliest job comes first, because its handler may cancel later jobs. Each kind gets only one
+// turn, so that a job that enqueues its own successor cannot keep the run going for ever.
 func (r *run) advanceDelayed(ctx context.Context) (bool, error) {
 	delayed := r.delayedJobs()
 	for q, ids := range byQueue(delayed) {
@@ -57,7 +60,7 @@ func (r *run) delayedJobs() (keys []jobKey) {
 	return keys
 }
 
-// onlyAdvanced reports whether advanceDelayed has made all these jobs due, and none has run.
+// onlyAdvanced reports whether advanceDelayed has made all these jobs due, and none of them has started since.
 func (l *jobLog) onlyAdvanced(keys []jobKey) bool {
 	return !slices.ContainsFunc(keys, func(key jobKey) bool { return !l.jobs[key].advanced || len(l.jobs[key].attempts) > 0 })
 }

@@ -13,6 +13,11 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/process"
 )
 
+// While the load runs, the run kills, stops and freezes copies of the application, to show what happens to a job
+// whose work is half done. A fault hits only a copy that holds jobs, and only while another copy works (if there
+// are several). The run avoids crashing one job twice, because Kelpie would then treat that job as a suspect, which
+// may be the cause of the crashes. The fourth fault, Repeat, is in repeat.go.
+
 // fault is one kill, stop or freeze.
 type fault struct {
 	name         string
@@ -23,12 +28,12 @@ type fault struct {
 const (
 	stopTimeout   = 40 * time.Second // from SIGTERM to SIGKILL; nodes and workers wait 25 s for their jobs
 	freezeTimeout = 45 * time.Second // for the lease to end; the longest default is 30 s
-	rerunTimeout  = 5 * time.Second  // that a freeze waits for the new attempts
+	rerunTimeout  = 5 * time.Second  // how long a freeze then waits for the new attempts
 	forever       = time.Duration(math.MaxInt64)
 )
 
-// beginFaults hits copies until end is called. Stops have a loop of their own, since a kill or
-// a freeze must wait for the jobs of the last one.
+// beginFaults hits copies until end is called. Stops run in a loop of their own, so that they go on while the next
+// kill or freeze waits for the jobs that the last one has crashed.
 func (r *run) beginFaults(ctx context.Context) (end func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var loops sync.WaitGroup
@@ -47,7 +52,7 @@ func (r *run) beginFaults(ctx context.Context) (end func()) {
 	}
 }
 
-// strike does these faults in turns. A short load may get only the first one.
+// strike injects the named faults in turn until ctx ends. A short load may get only the first fault.
 func (r *run) strike(ctx context.Context, names []string, random *rand.Rand) {
 	between := func(least, most time.Duration) time.Duration {
 		return least + time.Duration(random.Int64N(int64(most-least)))
@@ -70,15 +75,16 @@ func (r *run) strike(ctx context.Context, names []string, random *rand.Rand) {
 		}
 		atRisk = r.endFault(ctx, f, child)
 		pause := between(time.Second, 2*time.Second)
-		if name == Stop { // nothing else slows these down
+		if name == Stop { // a stop does not wait for crashed jobs, so only this pause slows stops down
 			pause *= 3
 		}
 		_ = history.Sleep(ctx, pause) // the loop checks ctx
 	}
 }
 
-// awaitVictim waits until a copy may be hit, and begins the fault. It lets jobs run for some time
-// first, so that their work is half done. It returns nil if ctx has ended.
+// awaitVictim waits until a copy may be hit, and records the start of the fault. The search begins at the copy with
+// the index first. Jobs get the time age to run before the fault, so that their work is half done. It returns nil
+// if ctx has ended.
 func (r *run) awaitVictim(ctx context.Context, name string, age time.Duration, first int, atRisk []*job) (f *fault, child *process.Child, held []*job) {
 	var busySince time.Time
 	r.await(ctx, forever, func() bool {
@@ -115,7 +121,8 @@ func (r *run) crashesAreOpen(atRisk []*job) bool {
 	return slices.ContainsFunc(atRisk, func(j *job) bool { return j.isPending(r.Settle) })
 }
 
-// canSpare reports whether a copy works, and another one too. The caller holds the lock.
+// canSpare reports whether a copy works, and another copy works too and could take over its jobs. In a run with one
+// copy, the first condition is enough. The caller holds the lock.
 func (r *run) canSpare(c *appCopy) bool {
 	return c.works() && (r.Count == 1 || slices.ContainsFunc(r.copies, func(other *appCopy) bool { return other != c && other.works() }))
 }
@@ -130,7 +137,7 @@ func (r *run) heldBy(c *appCopy) (held []*job) {
 	return held
 }
 
-// stop ends a copy as a deploy does.
+// stop ends a copy as a deploy does: with SIGTERM, and with SIGKILL after stopTimeout.
 func (r *run) stop(ctx context.Context, c *appCopy, child *process.Child) {
 	child.TermCommand()
 	select {
@@ -142,7 +149,8 @@ func (r *run) stop(ctx context.Context, c *appCopy, child *process.Child) {
 	child.Kill()
 }
 
-// freeze pauses a copy until its jobs were taken away, and have run elsewhere.
+// freeze pauses a copy until Kelpie has taken its jobs away, and they have run elsewhere. When the copy then wakes
+// up, its old attempts continue.
 func (r *run) freeze(ctx context.Context, c *appCopy, child *process.Child) {
 	defer child.PauseAll()()
 	var taken []*job
@@ -153,7 +161,8 @@ func (r *run) freeze(ctx context.Context, c *appCopy, child *process.Child) {
 				taken = append(taken, j)
 			}
 		}
-		// The node of a frozen worker goes on to lease jobs for its open polls.
+		// The node of a frozen pull worker keeps leasing jobs to the worker's open polls. So wait only for the jobs
+		// that the worker held when the freeze began.
 		return !slices.ContainsFunc(held, func(j *job) bool { return j.last().began.Before(c.fault.began) })
 	}) && ctx.Err() == nil {
 		r.note("%v kept its jobs during a freeze of %v: give it a shorter lease", c, freezeTimeout)
@@ -178,7 +187,8 @@ func (r *run) endFault(ctx context.Context, f *fault, child *process.Child) (atR
 	return atRisk
 }
 
-// overlaps reports whether an attempt ran during the fault. Redis has the clock of this machine.
+// overlaps reports whether an attempt ran during the fault. The times of the attempt come from Redis, which runs on
+// this machine and so uses the same clock.
 func (f *fault) overlaps(a attempt) bool {
 	return (f.ended.IsZero() || a.began.Before(f.ended)) && (a.ended.IsZero() || a.ended.After(f.began))
 }

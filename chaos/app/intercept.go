@@ -13,15 +13,20 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
+// The user's application tells the run nothing about itself, so the run learns what it needs from the commands that
+// pass through its proxies to Redis. They show which queues exist, when a copy has joined, and which sessions
+// belong to which copy. A proxy also sees each result before Redis does. That is the last moment to read the job
+// for the report, and the moment at which Repeat can make the job run again.
+
 // queueName names a queue in any namespace.
 type queueName struct{ prefix, name string }
 
-// queueLog is a queue whose log is on.
+// queueLog is a queue whose log of state changes the run has turned on.
 type queueLog struct {
 	queueName
 	store *store.Store
 	next  int64           // index of the first entry that was not read; guarded by run.reading
-	asked map[string]bool // the limits of kinds with which copies have asked for jobs; guarded by run.mu
+	asked map[string]bool // the filters of kinds with which copies have asked for jobs; guarded by run.mu
 
 	isPausedByRun bool // see pauseAll; only one goroutine at a time calls that
 }
@@ -40,7 +45,8 @@ func (r *run) intercept(ctx context.Context, c *appCopy, name string, args []str
 	if keys == nil {
 		return nil
 	}
-	// Each script that writes to the log first reads its switch in meta.
+	// Each script that writes to a queue's log first checks in the key meta whether the log is on. So only scripts
+	// with that key matter.
 	meta := slices.IndexFunc(keys, func(key string) bool { return strings.HasSuffix(key, "}:meta") })
 	key := keyForm.FindStringSubmatch(keys[max(meta, 0)])
 	switch {
@@ -62,12 +68,14 @@ func (r *run) intercept(ctx context.Context, c *appCopy, name string, args []str
 	r.mu.Lock()
 	r.sessions[values[0]] = c
 	q.asked[overlap.Request{Values: values}.KindLimits()] = true
-	if c != nil && c.again && values[2] != "0" { // a node announces only the first worker, but claims jobs for each
+	// a node announces only its first pull worker, so a restarted one joins by claiming jobs
+	if c != nil && c.again && values[2] != "0" {
 		c.joined = true
 	}
 	r.mu.Unlock()
 	var results []result
-	for i := exchangeHead; i+2 < len(values); i += 3 { // id, token and act
+	// three arguments for each result: id, token and act (see verbOf)
+	for i := exchangeHead; i+2 < len(values); i += 3 {
 		results = append(results, result{id: values[i], token: values[i+1], verb: verbOf(values[i+2])})
 	}
 	return r.seeResults(ctx, q, results)
@@ -85,7 +93,8 @@ func splitScript(args []string) (keys, values []string) {
 	return args[3 : 3+count], args[3+count:]
 }
 
-// editReply sees each reply before its copy does. It lets overlaps change those about active jobs.
+// editReply sees each reply before its copy does. It passes the replies about active jobs to the package overlap,
+// which may change them so that two copies run the same job at once.
 func (r *run) editReply(ctx context.Context, c *appCopy, name string, args []string, reply []byte) ([]byte, error) {
 	keys, values := splitScript(args)
 	if (name == "hmget" || name == "hscan") && len(args) > 2 {
@@ -105,8 +114,9 @@ func (r *run) editReply(ctx context.Context, c *appCopy, name string, args []str
 	return r.log.pairs.Edit(ctx, overlap.Request{Copy: c.number, Queue: q.forOverlap(), Name: name, Values: values}, reply)
 }
 
-// exchangeHead is the number of arguments before the results. The first is the session, and the
-// third the number of claims: see lua/exchange/start.lua.
+// exchangeHead is the number of arguments that come before the results in the script "exchange", with which a node
+// reports results and claims jobs. The first argument is the session, and the third is the number of jobs to claim:
+// see lua/exchange/start.lua.
 const exchangeHead = 7
 
 func (r *run) join(c *appCopy, prefix string) {
@@ -137,14 +147,15 @@ func (r *run) keepLog(ctx context.Context, name queueName) (*queueLog, error) {
 	return q, nil
 }
 
-// result is the end of an attempt, or a value that it saves.
+// result is the end of an attempt, or a value that the attempt saves.
 type result struct {
 	id, token string
-	name      string          // of the value
-	verb      jobdata.Outcome // of the end
+	name      string          // set for a saved value
+	verb      jobdata.Outcome // set for the end of an attempt
 }
 
-// seeResults reads the jobs, since Redis deletes those that end, and repeats some.
+// seeResults handles results before they reach Redis. It reads their jobs for the report, because Redis deletes a
+// job that ends. Then it releases the jobs that Repeat chooses, so that Redis refuses their results.
 func (r *run) seeResults(ctx context.Context, q *queueLog, results []result) error {
 	if len(results) == 0 {
 		return nil
@@ -172,8 +183,8 @@ func (r *run) seeResults(ctx context.Context, q *queueLog, results []result) err
 	return r.release(ctx, q, chosen, tokens)
 }
 
-// verbOf returns the verb in the act of a result, or 0. read_act in
-// lua/exchange/settle.lua has the parts that may come before the verb.
+// verbOf returns the outcome that a result reports, or 0. The node encodes a result as a text, the act, in which
+// optional parts may precede the letter of the outcome. read_act in lua/exchange/settle.lua describes those parts.
 func verbOf(act string) jobdata.Outcome {
 	if strings.HasPrefix(act, "!") {
 		_, act, _ = strings.Cut(act, " ")
@@ -193,11 +204,11 @@ func verbOf(act string) jobdata.Outcome {
 
 const uniqueFieldSize = 22
 
-// body is what the report needs of a job. The log has none of it.
+// body is what the report needs to know about a job, and cannot find in the log.
 type body struct {
 	kind        string
 	maxAttempts int
-	payload     string // its start
+	payload     string // the first mostPayload bytes
 }
 
 // mostPayload is how many bytes of a payload the report shows.

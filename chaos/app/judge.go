@@ -14,19 +14,24 @@ import (
 	"github.com/kelpiehq/kelpie/queue/outbox"
 )
 
+// At the end of a run, the judge turns the attempts of each job into a verdict. The run fails if the user's check
+// failed, a job died or was lost, or the outbox has a bad row. The verdict is UNKNOWN if the run proves nothing,
+// for example because no fault made any job of some kind run again. Otherwise the run passes, and notes say what it
+// has not tested.
+
 // ending is what a run has left for the judge.
 type ending struct {
 	jobs     []job
-	unproven error  // why the run did not reach its end
+	unproven error  // why the run did not reach its end, or nil
 	check    *Check // nil if it did not run
-	failed   error  // of the check, or of an upgrade that has left jobs without a handler
+	failed   error  // the check failed, or an upgrade has left jobs without a handler
 	outbox   outbox.Status
 }
 
 // Why a job ran again, besides the faults.
 const (
-	byCrash = "crash" // that no fault explains
-	byError = "error" // of the handler
+	byCrash = "crash" // a crash that no fault explains
+	byError = "error" // the handler returned an error
 )
 
 // tally holds the counts of the judge that the report does not show.
@@ -48,10 +53,10 @@ type tally struct {
 
 // deaths counts the dead jobs of a kind.
 type deaths struct {
-	all, again int    // again: they died after a fault had made them run again
-	lastError  string // of one of those, or else of any
+	all, again int    // again counts those that died after a fault had made them run again
+	lastError  string // the error of a job counted in again, or else of any dead job
 
-	hasUnreadable bool // in a run with two releases
+	hasUnreadable bool // a job was given up as unreadable, in a run with two releases
 }
 
 func (d deaths) describe(kind string) string {
@@ -67,7 +72,7 @@ func (d deaths) describe(kind string) string {
 // leftJobs are the jobs of a kind that have neither completed nor died, for one reason.
 type leftJobs struct{ kind, why string }
 
-// judge makes the report. Nothing else uses the run any more.
+// judge makes the report. It takes no lock, because all other goroutines of the run have ended.
 func (r *run) judge(end ending) *Report {
 	report := &Report{
 		Seed: r.Seed, Command: printable(r.Command), Seconds: time.Since(r.began).Round(100 * time.Millisecond).Seconds(), Check: end.check,
@@ -113,15 +118,16 @@ func (r *run) faultOf(a attempt) string {
 	return ""
 }
 
-// cause says why an attempt did not count. It returns "" if it did, or if the handler asked to
-// go on later.
+// cause says why an attempt did not end its job: the name of a fault, byCrash or byError. It returns "" if the
+// attempt ended the job, or if the handler asked to continue later.
 func (r *run) cause(a attempt) string {
 	switch {
 	case a.refused != "":
 		return a.refused
 	case a.verb == crashed:
 		return cmp.Or(r.faultOf(a), byCrash)
-	case a.verb == string(jobdata.OutcomeRelease) && r.faultOf(a) != Kill: // a killed worker has not got that job
+	// a job released during a kill never reached the killed worker
+	case a.verb == string(jobdata.OutcomeRelease) && r.faultOf(a) != Kill:
 		return r.faultOf(a)
 	case a.verb == string(jobdata.OutcomeRetry):
 		return byError
@@ -210,7 +216,8 @@ func (t *tally) countState(j job, b *body) {
 	}
 }
 
-// judgeDeath excuses a job that a fault has cost its only attempt, or has crashed once too often.
+// judgeDeath counts a dead job as a failure of its kind. The death is excused if a fault hit the job's only
+// attempt, or if the job died of a crash that a fault caused.
 func (r *run) judgeDeath(j job, b *body, listed Job, t *tally) {
 	if j.unreadable == "" && len(j.attempts) > 0 && r.faultOf(*j.last()) != "" && (b.maxAttempts == 1 || j.last().verb == crashed) {
 		t.excused++

@@ -16,6 +16,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
+// A run must know at each moment which jobs are active, which still wait, and how each attempt ended. It gets that
+// from the log of each queue, to which the scripts in Redis append every change of a job. The entries are replayed
+// on the model in the package life, which also notices a lost job or a result that counted twice. The faults, the
+// wait for the end of the run and the judge all read the state that is kept here.
+
 // readEvery is how often a run reads the logs.
 const readEvery = 25 * time.Millisecond
 
@@ -30,8 +35,8 @@ type job struct {
 	jobKey
 	state    life.Job
 	attempts []attempt
-	died     bool // and no operator has retried it
-	late     bool // a schedule has made it after the load, so the run does not wait for it
+	died     bool // the job died, and no operator has retried it since
+	late     bool // a schedule created the job after the load, so the run does not wait for it
 	woken    int  // snoozes that the run has cut short
 	advanced bool // the run has cut its delay short
 
@@ -48,7 +53,7 @@ type attempt struct {
 	fence        int64
 	session      string
 	began, ended time.Time // ended is zero while it runs
-	verb         string    // of its result, or crashed
+	verb         string    // the outcome of its result, or crashed
 	refused      string    // if Repeat has refused its result or save: why the job ran again
 	waits        bool      // for a signal
 }
@@ -66,7 +71,7 @@ func (j *job) hasCrashed() bool {
 type jobLog struct {
 	model      *life.Space
 	all        []*job          // in the order of their enqueues. An id that is used again is another job
-	jobs, open map[jobKey]*job // the last one of each id; those that have not ended
+	jobs, open map[jobKey]*job // jobs has the newest job of each id, and open those that have not ended
 	moved      time.Time       // when a job last made progress
 	loaded     bool            // the load has ended
 	violations []string
@@ -84,8 +89,9 @@ func newJobLog(pairs *overlap.Pairer) *jobLog {
 	}
 }
 
-// lossRules are the rules of the model that show a lost job or a result that counted twice. The
-// others need the attempts of each job, which the definition of a kind changes without a log entry.
+// lossRules are the rules of the model that show a lost job or a result that counted twice. The other rules cannot
+// be checked here. They need to know how many attempts a job may have, and the definition of a kind can change that
+// number without an entry in the log.
 var lossRules = []string{life.Phantom, life.Settlement, life.Final, life.Repair}
 
 // apply follows one entry of the log of q.
@@ -112,7 +118,8 @@ func (l *jobLog) apply(q *queueLog, e store.LogEntry) {
 		if delete(l.open, key); !j.state.Over() && j.state.Place != life.Nowhere {
 			l.open[key] = j
 		}
-		if !j.late && !(wasUnserved && j.state.Unserved) { // these two go on for ever
+		// scheduled jobs and jobs without a handler move for ever, so that is no progress
+		if !j.late && !(wasUnserved && j.state.Unserved) {
 			l.moved = e.At
 		}
 	}
@@ -151,8 +158,8 @@ func (j *job) isPending(soon time.Duration) bool {
 	return false
 }
 
-// unfinished returns the pending jobs: those that run or wait for their due time, and those that
-// wait for a handler.
+// unfinished returns the jobs that the run must still wait for. busy lists those that run or wait for their due
+// time, and waiting lists those that wait for a handler.
 func (l *jobLog) unfinished(soon time.Duration) (busy, waiting []jobKey) {
 	for key, j := range l.open {
 		switch {
@@ -245,7 +252,8 @@ func byQueue(jobs []jobKey) map[*queueLog][]string {
 	return ids
 }
 
-// inspect returns all jobs as they are now. It looks in Redis for those that must be there.
+// inspect returns a copy of all jobs for the judge. It also looks up each job that Redis must still have according
+// to the log, and marks the job as lost if it is missing.
 func (r *run) inspect(ctx context.Context) ([]job, error) {
 	err := r.readLogs(ctx)
 	r.mu.Lock()

@@ -12,9 +12,15 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Repeat aims at the first repeatAll jobs of each kind, and then at one in repeatEvery. It overlaps
-// the first attempt of such a job. It refuses the first save of up to repeatNames names, and the
-// first completion.
+// Kelpie delivers a job at least once, so a handler must tolerate a second run. Kills show that only for the few
+// jobs that they happen to hit. The fault Repeat shows it for jobs of every kind: just before a job's completion or
+// saved value reaches Redis, the run puts the job back into its queue. Redis then refuses the write as stale, and
+// the job runs again. With several copies, the run also overlaps attempts: two copies run the job at the same time
+// (see the package overlap).
+
+// Repeat aims at the first 100 jobs of each kind (repeatAll), and then at one job in 10 (repeatEvery). It overlaps
+// the first attempt of such a job, and refuses the job's first completion. It also refuses the first save of each
+// value, for up to 10 names of values (repeatNames).
 const repeatAll, repeatEvery, repeatNames = 100, 10, 10
 
 // repeats is what Repeat has done to a job.
@@ -66,8 +72,8 @@ func (k jobKey) forOverlap() overlap.Job { return overlap.Job{Queue: k.queue.for
 
 // chooseRepeat decides whether a job runs again instead of ending or saving.
 //
-// An attempt that ran beside a stale one never ends its job. A correct handler may fail then, for
-// example at a lock or a unique key. That must not cost the job an attempt.
+// An attempt that ran beside a stale attempt of the same job never ends the job. A correct handler may fail in that
+// situation, for example at a lock or a unique key, and that failure must not cost the job an attempt.
 func (r *run) chooseRepeat(q *queueLog, b *body, res result) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -94,15 +100,15 @@ func (r *run) chooseRepeat(q *queueLog, b *body, res result) bool {
 	return true
 }
 
-// release returns active jobs to their queue. Redis then refuses their results and saves as stale.
-// A job whose stale attempt still runs is delayed until that has ended.
+// release returns active jobs to their queue, so that Redis refuses their results and saves as stale. A job whose
+// stale attempt still runs is delayed until that attempt has ended.
 func (r *run) release(ctx context.Context, q *queueLog, ids, tokens []string) error {
 	claims, err := jobrun.Resume(ctx, q.store, q.name, ids, tokens)
 	if err != nil {
 		return err
 	}
 	var results []*jobrun.Result
-	for _, c := range slices.Backward(claims) { // each goes before the one that was released last
+	for _, c := range slices.Backward(claims) { // backward, because each job goes before the one released last
 		if r.log.runsStale(jobKey{q, c.ID}) {
 			results = append(results, c.Settle(Repeat, queue.Snooze(overlap.Longest)))
 		} else {

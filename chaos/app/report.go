@@ -19,6 +19,10 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/report/page"
 )
 
+// The user reads the outcome of a run in the terminal, in report.html or, in CI, in report.json. All three are made
+// from one Report. Payloads, errors and output come from the user's application, so their control characters are
+// escaped before they reach a terminal or a page.
+
 // Report is the outcome of a run, and the content of report.json. In all its texts, characters
 // that cannot be printed are escaped as in Go.
 type Report struct {
@@ -58,12 +62,12 @@ type Kind struct {
 	Kind     string `json:"kind"`
 	Jobs     int    `json:"jobs"`
 	Killed   int    `json:"killed"`
-	Stopped  int    `json:"stopped"` // they ran during a stop, and most have finished
+	Stopped  int    `json:"stopped"` // jobs that ran during a stop; most of them finished
 	Frozen   int    `json:"frozen"`
 	RanAgain int    `json:"ran_again"`
 	Dead     int    `json:"dead"`
 
-	Overlapped int `json:"overlapped"` // two of their attempts started together
+	Overlapped int `json:"overlapped"` // jobs of which two attempts started together
 }
 
 // Check is the result of the user's check.
@@ -85,8 +89,8 @@ type Job struct {
 	Queue   string   `json:"queue"`
 	Kind    string   `json:"kind"`
 	Runs    int      `json:"runs"`
-	Causes  []string `json:"causes"`  // of its further runs: a fault, crash or error
-	Payload string   `json:"payload"` // its start
+	Causes  []string `json:"causes"`  // why it ran again each time: a fault, crash or error
+	Payload string   `json:"payload"` // only the beginning
 	Error   string   `json:"error,omitempty"`
 }
 
@@ -105,7 +109,7 @@ func printable(text string) string {
 	return b.String()
 }
 
-// allPrintable never returns nil, so that its JSON is an array.
+// allPrintable applies printable to each text. It never returns nil, so that the JSON is an array and not null.
 func allPrintable(texts []string) []string {
 	all := []string{}
 	for _, text := range texts {

@@ -1,5 +1,6 @@
-// Package app does chaos runs for the user's own application. It shows whether handlers survive
-// a second run of a job.
+// Package app implements "kelpie chaos app", a chaos run for the user's own application. It shows whether the
+// handlers survive a second run of a job. The user gives three shell commands: one starts a copy of the
+// application, the load enqueues jobs, and the check tests what the handlers have done.
 //
 //	copies of the application ──▶ a proxy for each ──▶ Redis ──▶ log ──▶ judge
 //	load and check ─────────────▶ a proxy ───────────▶
@@ -12,10 +13,10 @@
 //  3. After the load, run its delayed jobs. End the faults when no job is left.
 //  4. Judge the log, run the user's check, end all processes and write the report.
 //
-// The application has no switch for tests. The proxies turn on the log of each queue, read the
-// kinds and payloads of jobs, and make jobs run again: see repeat.go. A command that comes
-// through the proxy of a copy also shows which sessions belong to that copy. So each pull
-// worker has a node of its own.
+// The application needs no switch for tests, because the proxies do the work. They turn on the log of each queue,
+// read the kinds and payloads of jobs, and make jobs run again: see repeat.go. A command that comes through the
+// proxy of a copy also shows which sessions belong to that copy. For that reason each pull worker gets a node of
+// its own.
 package app
 
 import (
@@ -48,32 +49,32 @@ const (
 // Faults lists all of them.
 var Faults = []string{Kill, Stop, Freeze, Repeat}
 
-// Options of a run. Without Node and Worker the copies are nodes with Config.
+// Options configure a run. If Node and Worker are both empty, each copy is a "kelpie node" with Config.
 type Options struct {
 	Node, Worker string // the shell command of a copy; at most one of them
 	Load, Check  string // shell commands
 	Deploy       Deploy // optional: the release that replaces Node or Worker during the load
 
 	Config   []byte              // the configuration file of the run's nodes, without addresses and programs
-	Prefix   string              // in that file
+	Prefix   string              // the key prefix that this file sets
 	Programs map[string][]string // the program of a kind with its arguments, for those nodes
-	Outbox   string              // URL of the database that they relay
+	Outbox   string              // URL of the outbox database that those nodes relay
 
 	// ReadOutbox counts the rows of that database. It is nil without one.
 	ReadOutbox func(context.Context) (outbox.Status, error)
 
-	Count     int // of copies
+	Count     int // the number of copies
 	Faults    []string
-	AllowDead []string // kinds
+	AllowDead []string // kinds whose dead jobs do not fail the run
 	Seed      uint64
 
-	Settle       time.Duration // jobs that are due later are made due
+	Settle       time.Duration // the run waits for jobs due within this time, and makes later ones due
 	StartTimeout time.Duration // until all copies have joined
-	Timeout      time.Duration // of the load, of the jobs after it, and of the check
+	Timeout      time.Duration // the limit for the load, for the jobs after it, and for the check
 
-	Dir     string // of the report; it must not hold another run
+	Dir     string // the folder of the report; it must not hold another run
 	Kelpie  string // path of the binary of the run's nodes
-	Command string // that repeats the run, for people
+	Command string // the command line that repeats the run, shown in the report
 
 	// Tell receives log messages, one at a time.
 	Tell func(string)
@@ -87,10 +88,10 @@ type run struct {
 	abort context.CancelCauseFunc
 	work  sync.WaitGroup
 
-	workDir string // in which the commands run
+	workDir string // the directory in which the commands run
 	config  string // path of Options.Config, or "off"
 	redis   string // URL for the load and the check
-	api     string // HOST:PORT for them
+	api     string // HOST:PORT of the API for the load and the check
 	copies  []*appCopy
 	began   time.Time
 
@@ -99,7 +100,7 @@ type run struct {
 	reading sync.Mutex // held while the logs are read
 
 	mu        sync.Mutex // guards the rest, and the changing fields of copies and faults
-	prefix    string     // Options.Prefix, or that of the first node that joined
+	prefix    string     // Options.Prefix, or the prefix of the first node that joined
 	queues    map[queueName]*queueLog
 	sessions  map[string]*appCopy
 	log       *jobLog
@@ -159,7 +160,8 @@ const FilesDir = "files"
 
 // withRedis starts Redis, performs the run and judges it.
 func (r *run) withRedis(ctx context.Context) (*Report, error) {
-	private, err := os.MkdirTemp("", "kelpie-chaos-app-") // people publish the report, and the configuration has secrets
+	// outside Dir, because people publish the report and the configuration has secrets
+	private, err := os.MkdirTemp("", "kelpie-chaos-app-")
 	if err != nil {
 		return nil, err
 	}
@@ -189,7 +191,7 @@ func (r *run) withRedis(ctx context.Context) (*Report, error) {
 	abort(nil)
 	r.work.Wait()
 	if end.jobs == nil {
-		end.jobs, _ = r.inspect(context.WithoutCancel(ctx)) // the run is unproven already
+		end.jobs, _ = r.inspect(context.WithoutCancel(ctx)) // the error adds nothing: the run is already unproven
 	}
 	return r.judge(end), nil
 }
@@ -251,14 +253,14 @@ func (r *run) runLoad(ctx context.Context) error {
 	return err
 }
 
-// tell passes a message on.
+// tell logs a message through Options.Tell.
 func (r *run) tell(format string, args ...any) {
 	r.telling.Lock()
 	defer r.telling.Unlock()
 	r.Tell(printable(fmt.Sprintf(format, args...)))
 }
 
-// note passes a message on, and keeps the first ones for the report.
+// note logs a message like tell, and keeps the first 10 messages for the report.
 func (r *run) note(format string, args ...any) {
 	r.tell(format, args...)
 	r.mu.Lock()

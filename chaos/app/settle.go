@@ -14,10 +14,15 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// The user's check may run only when all jobs of the load have ended, and the application cannot say when that is.
+// So the run watches the logs until no job is pending and none has moved for 2 seconds. It cuts retries and snoozes
+// short, because their delays could last hours. If jobs wait that no copy runs, or new jobs keep coming, the wait
+// ends with an error that says so.
+
 const (
-	quiet       = 2 * time.Second  // in which no job may move before a run ends: a frozen attempt may still write
-	minPatience = 10 * time.Second // is enough for the election of a new sweeper
-	mostWakes   = 3                // of a job that snoozes: it may do so until a time of day
+	quiet       = 2 * time.Second  // no job may move for this long before a run ends: a frozen attempt may still write
+	minPatience = 10 * time.Second // the shortest wait for a job to move; enough to elect a new sweeper
+	mostWakes   = 3                // snoozes cut short for each job; a job may keep snoozing until a time of day
 )
 
 // awaitJobs waits for the jobs of the load, and then runs its delayed jobs.
@@ -35,13 +40,15 @@ func (r *run) awaitJobs(ctx context.Context, end *ending) error {
 	}
 }
 
-// awaitIdle waits until no job is waiting, active or due within Settle, and no row waits in the outbox.
-// It leaves advanced jobs that nobody takes to the judge.
+// awaitIdle waits until no job is waiting, active or due within Settle, and no row waits in the outbox. If the only
+// waiting jobs are those that advanceDelayed has made due, and no copy takes them, it returns without an error, and
+// the judge reports those jobs.
 func (r *run) awaitIdle(ctx context.Context, end *ending) error {
 	began := time.Now()
 	for idle := false; ; {
 		err, wasIdle := history.Sleep(ctx, 2*readEvery), idle
-		if err == nil && idle && r.ReadOutbox != nil { // before the logs, which then have the jobs of all deleted rows
+		// read first, so that the logs contain the jobs of all deleted rows
+		if err == nil && idle && r.ReadOutbox != nil {
 			if end.outbox, err = r.ReadOutbox(ctx); err != nil {
 				return fmt.Errorf("--outbox: %w", err)
 			}
@@ -102,16 +109,18 @@ func (j *job) waitsFor() string {
 	return forDelay
 }
 
-// mustHurry reports whether the run cuts the delay of a job short, to see how the job ends.
-// A retry that a node puts off for an outage looks like a snooze, and would be put off again and again.
+// mustHurry reports whether the run cuts the delay of a job short, to see how the job ends. It does so for every
+// retry, and up to mostWakes times for a snooze that ends later than soon. A short snooze is also cut short if the
+// job has already spent an attempt. That may be a retry that a node puts off because it suspects an outage, and the
+// node would put it off again and again.
 func (j *job) mustHurry(soon time.Duration) bool {
 	mayLast := !j.isPending(soon) || j.state.Spent > 0
 	mustWake := j.waitsFor() == forSnooze && mayLast && j.woken < mostWakes
 	return j.waitsFor() == forRetry || mustWake
 }
 
-// hurry makes those jobs due. It waits until no job of the load is active, so that a job that
-// fails because of another one does not lose all its attempts meanwhile.
+// hurry makes the jobs due for which mustHurry is true. It does nothing while a job of the load is active, so that
+// a job that fails because of another job does not lose all its attempts meanwhile.
 func (r *run) hurry(ctx context.Context) error {
 	var jobs []jobKey
 	r.mu.Lock()

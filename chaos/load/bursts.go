@@ -5,11 +5,14 @@ import (
 	"time"
 )
 
+// A node prefetches jobs only if they are short and many of them wait. A steady load rarely gives it that chance,
+// so a scenario can ask for bursts: many jobs of 2 to 14 ms that are enqueued at the same moment.
+
 // The jobs of a burst.
 const (
 	shortestInBurst, longestInBurst = 2 * time.Millisecond, 14 * time.Millisecond
 
-	onceInBurst = 10 // share with one attempt
+	onceInBurst = 10 // jobs per thousand that get only one attempt
 )
 
 // burst draws short jobs for the queues that the nodes serve themselves.

@@ -13,11 +13,16 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// The judge can call a job lost only if it knows that Kelpie accepted the job. So a producer records each call
+// twice in the history: one line before the call, and one line with the outcome, which is ok, failed or unknown.
+// This file makes a single call in that way, through the Go library or the command line (cli.go). producer.go
+// decides when a call is made and whether it is repeated.
+
 // ending is the result of a call for one item.
 type ending struct {
-	called bool // false: the job of the item is not known, so nothing was called
-	phase  string
-	final  bool // a new call would fail in the same way
+	called bool   // false if the id of the job to change is unknown, so that no call was made
+	phase  string // history.OK, history.Fail or history.Unknown
+	final  bool   // a new call would fail in the same way
 }
 
 // permanentErrors are the errors that a retry cannot fix.
@@ -28,7 +33,7 @@ var policies = map[string]queue.Duplicate{
 	history.Refuse: queue.DuplicateRefuse, "replace": queue.DuplicateReplace, "update": queue.DuplicateUpdate,
 }
 
-// call does one call and writes both of its lines for each item. An error means that they
+// call makes one call, and records its start and its end for each item. It returns an error only if the history
 // could not be written.
 func (p *producer) call(ctx context.Context, items []Item) ([]ending, error) {
 	if items[0].Verb != Enqueue {
@@ -60,7 +65,7 @@ func (p *producer) call(ctx context.Context, items []Item) ([]ending, error) {
 	return out, nil
 }
 
-// writeInvoked makes the requests of some items and writes the first lines of their calls.
+// writeInvoked builds the request of each item, and records the start of its call in the history.
 func (p *producer) writeInvoked(items []Item) (ops []history.Op, requests []queue.Request, err error) {
 	for _, it := range items {
 		op := p.invoked(it)
@@ -95,7 +100,8 @@ func (p *producer) invoked(it Item) history.Op {
 	}
 }
 
-// byLibrary enqueues one job, or several by one call.
+// byLibrary enqueues one or several jobs with one call of the library. For each job it returns the line that ends
+// the call, and whether the error is permanent.
 func (p *producer) byLibrary(ctx context.Context, first Item, ops []history.Op, requests []queue.Request) (ends []history.Op, finals []bool) {
 	if first.GiveUp > 0 && ops[0].N == first.N { // only at the first try
 		var stop context.CancelFunc
@@ -110,7 +116,7 @@ func (p *producer) byLibrary(ctx context.Context, first Item, ops []history.Op, 
 	}
 	for i, r := range results {
 		ends = append(ends, Ended(ops[i], r.ID, r.Err))
-		if errors.Is(r.Err, queue.ErrUnconfirmed) { // a failover may lose it
+		if errors.Is(r.Err, queue.ErrUnconfirmed) { // a failover may still lose the job
 			ends[i].Phase = history.Unknown
 		}
 		if r.Replaced {
@@ -169,7 +175,8 @@ func (p *producer) changeJob(ctx context.Context, op history.Op) history.Op {
 	return end
 }
 
-// actByLibrary acts on a whole queue. A bulk operation that fails has an unknown outcome.
+// actByLibrary acts on a whole queue. If a bulk operation fails, its outcome is unknown, because it may have
+// changed some jobs already.
 func (p *producer) actByLibrary(ctx context.Context, op history.Op) history.Op {
 	var bulk iter.Seq2[queue.Progress, error]
 	switch op.Verb {

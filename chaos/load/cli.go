@@ -18,14 +18,18 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// Some planned calls run the real "kelpie" command and not the library, because scripts depend on what that command
+// prints when Redis fails. This file builds the command line, and reads from the output and the exit code whether
+// each job was stored, was refused, or has an unknown outcome. The judge then holds the command to that statement.
+
 // Messages of "kelpie enqueue".
 var (
 	notKnown = regexp.MustCompile(`it is not known whether (?:job (\S+)|the job) was stored`)
 	notSent  = "the rest was not sent"
 )
 
-// kelpie runs the command line. The address is not in the arguments, because it may have a
-// password.
+// kelpie returns a command that runs kelpie with args. The address of Redis goes into the environment and not into
+// the arguments, because it may contain a password.
 func (p *producer) kelpie(ctx context.Context, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, p.Kelpie, args...)
 	cmd.Env = append(os.Environ(), "KELPIE_REDIS="+p.Redis, "KELPIE_PREFIX="+p.Prefix)
@@ -33,13 +37,14 @@ func (p *producer) kelpie(ctx context.Context, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// commands are the arguments of each action on a queue Q.
+// commands are the arguments for each action on a whole queue. Q stands for the queue, and N for the limit.
 var commands = map[string]string{
 	Pause: "queues pause Q", Resume: "queues resume Q", Limit: "queues limit Q N", Purge: "queues purge Q --yes",
 	Cancel: "jobs cancel --queue Q --all --state delayed --yes", Revive: "dead retry --queue Q --all --yes",
 }
 
-// actByCLI acts on a whole queue. Unless it succeeds, some of it may be done.
+// actByCLI acts on a whole queue. If the command fails, its outcome is unknown, because it may have done a part of
+// the work.
 func (p *producer) actByCLI(ctx context.Context, op history.Op) history.Op {
 	args := strings.Fields(commands[op.Verb])
 	for i, word := range args {
@@ -97,7 +102,7 @@ func jobLines(requests []queue.Request) string {
 	var b strings.Builder
 	for _, r := range requests {
 		head, _ := json.Marshal(jobOptions(r)) // names and numbers cannot fail
-		// The payload keeps its bytes; Marshal may write them in another way.
+		// The payload is appended as it is, because Marshal may change its bytes and so its checksum.
 		fmt.Fprintf(&b, "%s,\"payload\":%s}\n", head[:len(head)-1], r.Payload)
 	}
 	return b.String()
@@ -187,7 +192,7 @@ func (r cliResult) ofMany(ops []history.Op) []history.Op {
 	return ends
 }
 
-// endOf is the second line of a call by the command line.
+// endOf returns the line of the history that ends a call, for an error that is known only as text.
 func endOf(op history.Op, phase, id, text string) history.Op {
 	op.T, op.Phase, op.ID = history.Now(), phase, cmp.Or(id, op.ID)
 	op.Error = strings.ToValidUTF8(text[:min(len(text), 500)], "")

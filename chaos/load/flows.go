@@ -15,6 +15,11 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// Flows must keep the order of their steps in any graph, so a run tests many random ones: 2 to 6 steps with 0 to 8
+// jobs each. Some jobs fail, remove themselves or add jobs, and some flows are retried or cancelled. This file
+// draws those flows, and contains the part of the handler that runs their jobs. The package chaos makes the calls
+// that start them.
+
 // Flow is a planned flow, with the calls that follow its start.
 type Flow struct {
 	history.Graph
@@ -28,7 +33,7 @@ type Flow struct {
 // FlowCall is a planned retry or cancel.
 type FlowCall struct {
 	Verb  string
-	Pause time.Duration // after the call before it; 0: when the flow has ended
+	Pause time.Duration // the wait after the previous call; 0 means until the flow has ended
 }
 
 // PlanFlows draws the flows of a run. The same arguments always give the same plan.
@@ -105,8 +110,9 @@ func (p *planner) drawTasks(s history.FlowStep) []Task {
 	return tasks
 }
 
-// performInFlow does an attempt of a job of a flow, and notes in run what it read and added. It
-// also adds jobs in attempts that fail: those must not count.
+// performInFlow runs one attempt of a job of a flow. It records in run which inputs the attempt read and which jobs
+// it added. An attempt adds its jobs even if it will fail, so that the judge can check that Kelpie drops those
+// jobs.
 func (w *Worker) performInFlow(ctx context.Context, t Task, job *queue.Job[[]byte], run *history.FlowRun) (string, error) {
 	mark := jobrun.MarkOf(job)
 	if mark.Inputs {
@@ -122,7 +128,7 @@ func (w *Worker) performInFlow(ctx context.Context, t Task, job *queue.Job[[]byt
 	}
 	for i, step := range t.Adds {
 		added := Task{Op: t.Op, Run: t.Run, Flow: history.FlowJob{Step: step, Name: t.Flow.Result(job.Fence) + "+" + strconv.Itoa(i)}}
-		if step == t.Flow.Step { // it adds jobs too, but not to this step
+		if step == t.Flow.Step { // the added job adds jobs too, but not to this step, so that the step ends
 			added.Adds = slices.Delete(slices.Clone(t.Adds), i, i+1)
 		}
 		if err := jobrun.AddJob(job, step, added.Seal()); err != nil {

@@ -6,24 +6,29 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// A scenario with groups spreads its jobs over eight groups in each queue. Five stand for tenants and have no
+// order. The other three are ordered: strictly, with dead jobs skipped, or with a mix of orders. So the judge sees
+// limits, holds and order act on the same queue.
+
 // Groups are the groups of each queue, if Work.Grouped is set.
 var Groups = []string{"tenant:1", "tenant:2", "tenant:3", "tenant:4", "tenant:5", "strict", "skip-dead", "mixed"}
 
-// orders has the orders that the jobs of a group can have.
+// orders lists for each ordered group the orders from which its jobs draw.
 var orders = map[string][]queue.Order{
 	"strict": {queue.OrderStrict}, "skip-dead": {queue.OrderSkipDead}, "mixed": {"", "", queue.OrderStrict, queue.OrderSkipDead},
 }
 
-// holding is the share of jobs in groups whose handler holds the group.
+// holding is how many of a thousand jobs in groups have a handler that holds (briefly pauses) the group.
 const holding = 30
 
-// drawGroup draws a group, an order and a hold. Work without groups draws nothing.
+// drawGroup draws a group, an order and a hold for a job. In a queue without groups it uses no random number.
 func (p *planner) drawGroup(d *draft) {
 	if !p.w.HasGroups(d.Queue) {
 		return
 	}
-	// A job that has expired in a throttled group is replaced by the next one with its key, or
-	// loses the key to it. Neither Enqueue nor the log says that it had expired.
+	// A unique job gets no expiry here. If it expired while its group was throttled, the next job with its key
+	// would replace it or take the key. Neither Enqueue nor the log would say that the job had expired, so the
+	// judge could not explain that.
 	if d.Unique != "" {
 		d.Expires = 0
 	}

@@ -15,12 +15,17 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// Redis knows only what nodes report, so it cannot show that a job ran twice or never. The handler of a chaos run
+// therefore keeps its own record, the ledger: a file to which it writes the start and the end of each attempt.
+// Between those two lines it does what the job's payload says, such as to sleep, fail, panic or enqueue more jobs.
+// The judge compares the ledgers with the log in Redis.
+
 // Worker runs the jobs of one node process and writes its ledger. It is safe for
 // concurrent use.
 type Worker struct {
-	dir     string // of the run
+	dir     string // the folder of the run
 	node    string
-	name    string // of this process in client.jsonl, unique in the run
+	name    string // this process's name in client.jsonl, unique in the run
 	failing string // while this file exists, every attempt fails
 	jobs    *queue.Client
 	ledger  *history.Writer
@@ -60,7 +65,8 @@ func markOf(job *queue.Job[[]byte], node string) history.Mark {
 	return history.Mark{ID: job.ID, Queue: job.Queue, Node: node, PID: os.Getpid(), Attempt: job.Attempt, Fence: job.Fence}
 }
 
-// handle runs a job between two lines of the ledger, which it makes from m.
+// handle runs one attempt, and writes its start and its end to the ledger. m holds the fields that both lines
+// share.
 func (w *Worker) handle(ctx context.Context, job *queue.Job[[]byte], m history.Mark, s saver) (outcome string, err error) {
 	task, bad := Verify(job.In)
 	m.Op = task.Op
@@ -111,7 +117,7 @@ func (w *Worker) handle(ctx context.Context, job *queue.Job[[]byte], m history.M
 // cut is the outcome of an attempt whose context ended.
 const cut = "cut"
 
-// longestOverrun is how long an attempt waits for its context to end.
+// longestOverrun is how long an attempt with the act Overrun waits for its context to end.
 const longestOverrun = time.Minute
 
 // errPlanned is the error of an attempt that was planned to fail.
@@ -146,7 +152,7 @@ func (w *Worker) perform(ctx context.Context, t Task, job *queue.Job[[]byte]) (s
 	if err := t.pass(deadline, length, job); err != nil {
 		return cut, err
 	}
-	if w.isFailing() { // a completion would close the breaker
+	if w.isFailing() { // the fault may have begun meanwhile, and a completion would close the breaker
 		return string(Fail), errFailing
 	}
 	switch act {
@@ -167,7 +173,7 @@ func (w *Worker) perform(ctx context.Context, t Task, job *queue.Job[[]byte]) (s
 	return string(OK), nil
 }
 
-// pass lets the time of an attempt pass.
+// pass sleeps for the length of an attempt. If the task writes output, its lines are spread over that time.
 func (t Task) pass(ctx context.Context, length time.Duration, job *queue.Job[[]byte]) error {
 	if !t.Writes {
 		return history.Sleep(ctx, length)
@@ -196,8 +202,8 @@ func cause(ctx context.Context) string {
 	return err.Error()
 }
 
-// A handler that enqueues while Redis is away makes this many calls, with longer and
-// longer pauses.
+// While Redis is down, a handler tries childCalls times to enqueue a child. The pause between the calls grows by
+// childPause each time.
 const (
 	childCalls = 5
 	childPause = 200 * time.Millisecond
@@ -257,8 +263,8 @@ func (w *Worker) enqueue(ctx context.Context, t Task, job *queue.Job[[]byte], id
 // Exists is the Error of a call that Redis refused because it knows the id.
 const Exists = "exists"
 
-// Ended is the second line of a call that returned err: ok, failed or unknown. id is
-// that of the job, if the call returned it.
+// Ended returns the line of the history that ends a call. It derives from err whether the call was ok, failed or
+// has an unknown outcome. id is the id of the job, if the call returned one.
 func Ended(op history.Op, id string, err error) history.Op {
 	op.T, op.ID, op.Phase = history.Now(), id, history.OK
 	switch {
@@ -268,7 +274,7 @@ func Ended(op history.Op, id string, err error) history.Op {
 		op.Phase, op.Error = history.Fail, history.Duplicate
 	case errors.Is(err, queue.ErrQueueFull):
 		op.Phase, op.Error = history.Fail, history.Full
-	case errors.Is(err, queue.ErrUnconfirmed): // it is stored
+	case errors.Is(err, queue.ErrUnconfirmed): // the job is stored, so the call is ok
 		op.Error = err.Error()
 	case queue.IsUnknown(err):
 		op.Phase, op.Error = history.Unknown, err.Error()

@@ -9,11 +9,16 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// manyKind is Kind for HandleMany.
+// A handler can take many jobs in one call, and each of those jobs must still get its own outcome and survive a
+// crash. A scenario tests that by setting Work.CallSize. Its jobs then get a kind of their own, whose handler runs
+// the ordinary handler for each job of the call.
+
+// manyKind is the kind of the jobs that HandleMany runs.
 var manyKind = queue.Define[[]byte]("chaos.many")
 
-// isMany reports that a job goes to HandleMany. In a soak only those of the second queue do, and some cannot:
-// a call cannot save or wait, a timeout would end its other jobs, and a unique key belongs to one kind.
+// isMany reports whether a job goes to HandleMany. In a soak, only jobs of the second queue do. Some jobs never do:
+// a call of many jobs cannot save or wait, one job's timeout would end the other jobs of its call, and a unique key
+// belongs to one kind.
 func (p *planner) isMany(it Item) bool {
 	fitsCall := it.Task.Wait == 0 && it.Task.Items == 0 && it.Timeout == 0 && it.Unique == ""
 	return p.w.CallSize > 0 && fitsCall && (!p.s.Soak || it.Queue == p.s.Queues[1])

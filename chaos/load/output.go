@@ -7,13 +7,17 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 )
 
+// In a soak, some jobs write output, which the run follows through the HTTP API. The judge demands that each
+// follower gets the whole text, so these jobs are planned apart from the others. Their ids begin with
+// evidence.WrittenPrefix, by which the followers find them.
+
 const (
-	writtenInSoak, failingWriters   = 150, 100 // shares of the nodes' jobs, and of those
+	writtenInSoak, failingWriters   = 150, 100 // per thousand: of the nodes' jobs, and of the jobs that write
 	shortestWriting, longestWriting = 600 * time.Millisecond, 1400 * time.Millisecond
 )
 
-// writesInSoak draws whether the i-th job of a soak writes output, and plans it. Nobody cancels, removes
-// or retries such a job, so its follower must get a whole text.
+// writesInSoak draws whether the i-th job of a soak writes output, and if so plans the job. No cancel, removal or
+// operator's retry is planned for such a job, so its follower must get a whole text.
 func (p *planner) writesInSoak(d *draft, i int) bool {
 	if !p.s.Soak || !p.w.Written || d.Queue == p.s.PullQueue || !p.share(writtenInSoak) {
 		return false

@@ -12,15 +12,20 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Verbs of an item and who does it, as in history.Op.
+// A failed run must be repeatable, and a restarted producer must know where to continue. So all calls of a run are
+// drawn from its seed, and each producer process computes the same plan and picks its own items. The plan says when
+// each job is enqueued and how, what its handler will do, and which later calls change the job. history.Work sets
+// how often each variation occurs, in shares of a thousand.
+
+// What an item does, and through what, in the words of history.Op.
 const (
 	Enqueue    = "enqueue"
 	Reschedule = "reschedule"
-	Revive     = "revive" // of a whole queue: all that are dead
-	Cancel     = "cancel" // of a whole queue: all that are delayed
+	Revive     = "revive" // for a whole queue: all dead jobs
+	Cancel     = "cancel" // for a whole queue: all delayed jobs
 	Remove     = "remove"
 
-	// Of a whole queue.
+	// These act only on a whole queue.
 	Pause  = "pause"
 	Resume = "resume"
 	Limit  = "limit"
@@ -37,16 +42,16 @@ type Item struct {
 	At       time.Duration // after the run's Begin
 	Verb     string
 	By       string        // ByLibrary or ByCLI
-	Group    int           // of enqueues: the items of one group are one call; 0: a call of its own
+	Group    int           // enqueues with the same number share one call; 0: a call of its own
 	Of       int           // N of the enqueue whose job is changed; 0: an enqueue, or an action on a whole queue
 	GiveUp   time.Duration // time-out of the first call; 0: none
 
 	Queue     string
 	ID        string        // if the producer chooses it
 	Delay     time.Duration // of enqueue and reschedule
-	Due       time.Duration // of enqueue: due so long after Begin, in place of Delay
+	Due       time.Duration // for an enqueue: the job is due this long after Begin, in place of Delay
 	Priority  int
-	Max       int           // attempts; of Limit: active jobs, 0: no limit
+	Max       int           // the job's attempts; for Limit the active jobs, where 0 is no limit
 	Timeout   time.Duration // 0: the default
 	Retention time.Duration
 	Backoff   queue.Backoff
@@ -72,7 +77,7 @@ const (
 	overrunTimeout = 200 * time.Millisecond // of an attempt that runs too long
 	longestGiveUp  = 2 * time.Millisecond   // about as long as a call takes
 	longestPad     = 8 << 10                // bytes
-	padded, kept   = 5, 20                  // shares of jobs with a large payload, and with a retention
+	padded, kept   = 5, 20                  // jobs per thousand with a large payload, and with a retention
 	retention      = time.Hour              // longer than a run
 	togetherGroup  = 500                    // jobs in one call of Work.Together
 	largestGroup   = 20                     // jobs in one call otherwise
@@ -102,8 +107,8 @@ func Plan(seed uint64, s history.Settings) []Item {
 	return p.numbered()
 }
 
-// planner collects items. An item that changes a job points to its enqueue until all
-// have their number.
+// planner collects the items of a plan. Items get their numbers only at the end, when they are sorted by time.
+// Until then, an item that changes a job points to the draft of the job's enqueue.
 type planner struct {
 	s      history.Settings
 	w      history.Work
@@ -119,13 +124,14 @@ type draft struct {
 	of *draft
 }
 
-// group collects items for one call.
+// group collects the items that are enqueued in one call. It has nothing to do with the groups of a queue
+// (InGroup).
 type group struct {
 	n, size int
 	items   []*draft
 }
 
-// share draws whether something applies, with this chance of a thousand.
+// share returns true in "of" cases out of a thousand.
 func (p *planner) share(of int) bool { return p.rand.IntN(1000) < of }
 
 // between draws from a to b, both included.
@@ -189,15 +195,17 @@ func (p *planner) job(i int) {
 		p.planChange(d, Revive, d.Delay+time.Duration(d.Max)*(d.Task.Run+shortBackoff.Delay(d.Max))+p.between(time.Second, 3*time.Second))
 	}
 	if ended := p.drawEnd(); ended != "" && !moved && !revived && d.Due == 0 {
-		p.planChange(d, ended, p.between(0, d.Delay+2*d.Task.Run+shortBackoff.Base)) // before its start, during it or after its end
+		// before, during or after the job's run
+		p.planChange(d, ended, p.between(0, d.Delay+2*d.Task.Run+shortBackoff.Base))
 	}
 }
 
 // keysPerUse is small, so that jobs often meet the owner of their key.
 const keysPerUse = 3
 
-// drawKey draws a unique key and an expiry. All jobs of one key use it in the same way. Work
-// without them draws nothing, so that its seeds keep their plans.
+// drawKey draws a unique key and an expiry. All jobs with the same key use the same policy for duplicates. If the
+// work has neither, no random number is used, so that these features do not change the plan that a seed gives for
+// other scenarios.
 func (p *planner) drawKey(d *draft) {
 	if p.w.Unique+p.w.Expiring == 0 || d.ID != "" || d.By != ByLibrary {
 		return
@@ -269,8 +277,8 @@ func (p *planner) drawOutcome(d *draft) (revived bool) {
 	return false
 }
 
-// addDuplicate adds the same job once more to the same call. One of both must be
-// refused.
+// addDuplicate adds the same job, with the same id, a second time to the same call. Kelpie must refuse one of the
+// two.
 func (p *planner) addDuplicate(d *draft, i int) {
 	p.groups++
 	d.ID, d.Group = fmt.Sprintf("chosen-%d", i+1), p.groups
@@ -294,7 +302,8 @@ func (p *planner) drawCall(d *draft) {
 	}
 }
 
-// join adds an item to the current group of its producer.
+// join adds an item to the call that its producer is collecting for this way of enqueuing. size is asked for the
+// number of items when a new call begins.
 func (p *planner) join(d *draft, way string, size func() int) {
 	key := fmt.Sprintf("%d %s", d.Producer, way)
 	g := p.open[key]
@@ -328,11 +337,11 @@ func (p *planner) planChange(d *draft, verb string, after time.Duration) {
 	p.items = append(p.items, f)
 }
 
-// numbered puts the items in order.
+// numbered sorts the items by time, and gives them their numbers.
 func (p *planner) numbered() []Item {
 	for _, d := range p.items {
 		if d.of != nil {
-			d.At += d.of.At // its group may have changed the time
+			d.At += d.of.At // only here, because joining a call may have changed the time of the enqueue
 		}
 	}
 	slices.SortStableFunc(p.items, func(a, b *draft) int { return cmp.Compare(a.At, b.At) })

@@ -13,10 +13,15 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// A producer is a process of its own, so that a fault can kill it like any application. It makes its share of the
+// planned calls, each at its time, and repeats those that failed for a passing reason. After a kill, a new process
+// reads the history and continues where the old one stopped. The package comment explains which calls may be
+// repeated.
+
 // Options say which part of a run's plan a producer does, and how.
 type Options struct {
-	Dir    string // of the run: run.json has seed, settings and Begin; client.jsonl gets the calls
-	Number int    // of the producer, from 1 to Work.Producers; one more is the operator
+	Dir    string // the run's folder: run.json gives seed, settings and Begin; client.jsonl gets the calls
+	Number int    // the producer, from 1 to Work.Producers; the next number is the operator
 	Redis  string // address for queue.Open
 	Prefix string // of the namespace; default "kelpie"
 	Kelpie string // program for the calls of the command line; default this one
@@ -43,19 +48,19 @@ type producer struct {
 	name  string
 	jobs  *queue.Client
 	calls *history.Writer
-	begin int64 // T
+	begin int64 // the run's Begin, on the clock of history.Now
 	total int   // items in the plan
 
-	replicas int // that each enqueue waits for
+	replicas int // how many replicas each enqueue waits for
 
 	mu    sync.Mutex
 	ids   map[int]string // by item: id of the job that it enqueued
 	tries map[int]int    // by item: calls so far
-	done  map[int]bool   // by item: by an earlier process of this number
+	done  map[int]bool   // by item: an earlier process of this producer has finished it
 
 	repeating sync.Map // by item: whether its enqueue is being repeated, so that its job may still come
 
-	failed context.CancelCauseFunc // ends everything: the history cannot be written
+	failed context.CancelCauseFunc // stops all calls when the history cannot be written
 }
 
 // Produce makes the calls of one producer and returns when all items are done. When ctx ends
@@ -105,14 +110,14 @@ func Produce(ctx context.Context, o Options) error {
 	return p.run(ctx, p.share(plan))
 }
 
-// resume reads from client.jsonl the calls of earlier processes with this number. A call
-// without an end has an unknown outcome.
+// resume reads from client.jsonl the calls that earlier processes of this producer have made, so that finished
+// items are not done again. A call without an end has an unknown outcome.
 func (p *producer) resume(plan []Item) error {
 	var ops []history.Op
 	if err := history.Lines(filepath.Join(p.Dir, history.ClientFile), &ops); err != nil {
 		return err
 	}
-	last := map[int]ending{} // of each item's last call
+	last := map[int]ending{} // by item: how its last call ended
 	for _, op := range ops {
 		if op.Client != p.name || op.N < 1 {
 			continue // another producer's
@@ -135,7 +140,7 @@ func (p *producer) resume(plan []Item) error {
 	return nil
 }
 
-// share returns the remaining items of this producer, grouped by calls.
+// share returns the items that this producer still has to do, grouped by calls.
 func (p *producer) share(plan []Item) (calls [][]Item) {
 	at := map[int]int{} // group -> index in calls
 	for _, it := range plan {
@@ -206,11 +211,11 @@ func (p *producer) callUntilDone(ctx context.Context, items []Item) {
 // shouldRepeat reports whether the call of an item is to be repeated.
 func (p *producer) shouldRepeat(it Item, e ending) bool {
 	switch {
-	case it.Verb == history.Signal: // its job waits for it
+	case it.Verb == history.Signal: // the job would otherwise keep waiting for the signal
 		return e.phase != history.OK && !e.final
 	case !e.called || e.phase == history.OK:
 		return false
-	case it.whole(): // to do it twice is harmless
+	case it.whole(): // an action on a whole queue does no harm if it is done twice
 		return true
 	case it.Verb == Revive:
 		p.mu.Lock()
@@ -224,7 +229,8 @@ func (p *producer) shouldRepeat(it Item, e ending) bool {
 	return !e.final
 }
 
-// nextNumber returns the N of an item's next call, and counts it.
+// nextNumber returns the number (Op.N) of an item's next call, and counts the try. In a plan of 1,000 items, the
+// calls of item 7 have the numbers 7, 1007, 2007 and so on.
 func (p *producer) nextNumber(it Item) int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -233,7 +239,7 @@ func (p *producer) nextNumber(it Item) int {
 	return n
 }
 
-// item returns the item of a call, and its try from 0.
+// item is the reverse of nextNumber: it returns the item of the call n, and which try that call is, from 0.
 func (p *producer) item(n int) (item, try int) { return (n-1)%p.total + 1, (n - 1) / p.total }
 
 // remember keeps the id of an item's job, for the items that change it.

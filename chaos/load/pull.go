@@ -21,6 +21,14 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// Some scenarios run their jobs in pull workers, which lease jobs from the nodes over HTTP. This is such a worker,
+// written for the test. It runs the same handler as the nodes, and also records in the ledger how each result was
+// answered. It sends each call to a random node, and it sends a result even after it has lost the lease, so that
+// the judge can check that Kelpie refuses that result.
+//
+// With Settings.PullAhead the worker also prefetches: it asks for jobs "ahead", for which no slot is free yet. It
+// gives such a job back if no slot becomes free within 100 ms.
+
 // TokenVariable is the environment variable with the token of a pull worker.
 const TokenVariable = "CHAOS_TOKEN"
 
@@ -32,7 +40,7 @@ const pullPause = 10 * time.Millisecond
 // longestAhead is how long a job may wait for a slot.
 const longestAhead = 100 * time.Millisecond
 
-// puller is a pull worker. It shares no code with the API.
+// puller is the state of a pull worker. It uses none of the API's types, so it sees only what goes over HTTP.
 type puller struct {
 	worker   *Worker
 	settings history.Settings
@@ -122,7 +130,8 @@ func (p *puller) serve(ctx context.Context, queues []string, n int) {
 	}
 }
 
-// poll asks for jobs for the free slots, and for some that will wait. It returns them with their node.
+// poll asks for "free" jobs that can start at once, and for "ahead" more that will wait for a slot. It returns the
+// jobs and the node that leased them.
 func (p *puller) poll(ctx context.Context, queues []string, free, ahead int) (jobs []leased, node string) {
 	if free+ahead == 0 {
 		return nil, ""
@@ -150,13 +159,13 @@ func (p *puller) read(l leased, node string) (*queue.Job[[]byte], history.Mark) 
 	return job, m
 }
 
-// awaitSlot takes a slot for a job that came ahead. It returns false if the job must be given back.
+// awaitSlot waits for a slot for a prefetched job, and takes it. It returns false if the job must be given back.
 func (p *puller) awaitSlot(slots chan struct{}, m history.Mark) bool {
 	deadline := time.Now().Add(longestAhead)
 	p.note(history.HeldAhead, m)
 	select {
 	case slots <- struct{}{}:
-		if time.Now().Before(deadline) { // else the process was frozen
+		if time.Now().Before(deadline) { // if the process was frozen, the slot may come after the deadline
 			return true
 		}
 		<-slots
@@ -229,8 +238,8 @@ func (p *puller) settle(ctx context.Context, m history.Mark, result map[string]a
 	}
 }
 
-// keep sends heartbeats until settled is called: on a busy machine a result may take longer than
-// the lease. kept ends when the handler must stop.
+// keep sends heartbeats for a lease until settled is called. They must go on while the result is sent, because on a
+// busy machine that may take longer than the lease. The context kept ends when the handler must stop.
 func (p *puller) keep(ctx context.Context, lease string) (kept context.Context, settled func()) {
 	kept, stop := context.WithCancelCause(ctx)
 	var beating sync.WaitGroup

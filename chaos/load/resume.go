@@ -12,16 +12,22 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// A long job saves its progress and resumes from it after a crash, and a job can wait for a signal. This file plans
+// such jobs and runs their attempts. A job that saves works through numbered items, and after each item saves its
+// cursor, which is the number of the next item. The ledger records each load, item, save and signal, so that the
+// judge can find an item that was skipped or a save that was undone.
+
 // The names of a job's cursor and of its signal. The signal's value is the id of the job.
 const cursorName, signalName = "item", "go"
 
-// Time-outs of waits. The first outlasts a run.
+// The timeouts of a wait for a signal. longWait outlasts a run.
 const longWait, shortWait = time.Hour, time.Second
 
 // lateSignal is how much later some signals are sent.
 const lateSignal = 8 * time.Second
 
-// resumes draws whether a job saves or waits, and plans it. Work without such jobs draws nothing.
+// resumes draws whether a job saves or waits, and if so plans the job and its signal. If the work has no such jobs,
+// it uses no random number.
 func (p *planner) resumes(d *draft) bool {
 	w, t := p.w.Resume, &d.Task
 	if w == (history.ResumeWork{}) || w.Share > 0 && !p.share(w.Share) {
@@ -37,18 +43,19 @@ func (p *planner) resumes(d *draft) bool {
 		p.planChange(d, history.Signal, after)
 	case r < w.Signalled+w.TimingOut:
 		t.Wait, t.Items = shortWait, int(shortWait/t.Run)
-		p.planChange(d, Reschedule, shortWait/2) // it wakes early, and waits again
+		p.planChange(d, Reschedule, shortWait/2) // the job wakes early, and waits again
 		p.planChange(d, history.Signal, p.between(shortWait, 2*shortWait))
 	default:
 		t.Items, t.Stuck = w.Items, p.share(w.Stuck)
-		if t.Stuck || p.share(p.w.Dropping) { // a dead job shows its count of crashes
+		if t.Stuck || p.share(p.w.Dropping) { // the job ends dead, because a dead job shows its count of crashes
 			t.Acts = []Act{Discard}
 		}
 	}
 	return true
 }
 
-// saver keeps the values and signals of one attempt. A queue.Job is one.
+// saver stores the values and receives the signals of one attempt. It is a queue.Job on a node, and a leaseSaver in
+// a pull worker.
 type saver interface {
 	Load(ctx context.Context, name string, v any) (bool, error)
 	Save(ctx context.Context, name string, v any) error
@@ -88,7 +95,7 @@ func (r resumer) wait(ctx context.Context) (string, error) {
 	case err != nil && (ctx.Err() != nil || errors.Is(err, queue.ErrSessionLost)):
 		return cut, err
 	case err != nil:
-		time.Sleep(r.task.Run) // signals come between the read and the start of the wait
+		time.Sleep(r.task.Run) // lets signals arrive between the read and the start of the wait
 		return string(Snooze), err
 	case !came:
 		value = history.TimedOut
@@ -98,7 +105,8 @@ func (r resumer) wait(ctx context.Context) (string, error) {
 	return string(Fail), r.note(history.Signalled, 0, value)
 }
 
-// doItems saves after each item. It ignores its context, so that a replaced attempt tries to save.
+// doItems works through the remaining items, and saves the cursor after each one. It does not stop when its context
+// ends, so that an attempt that has lost its job tries to save, which Kelpie must refuse.
 func (r resumer) doItems(ctx context.Context) error {
 	next := 0
 	if _, err := r.Load(ctx, cursorName, &next); err != nil {
@@ -135,7 +143,8 @@ func (r resumer) note(event string, item int, status string) error {
 	return r.ledger.Write(m)
 }
 
-// errWaits ends the attempt of a pull worker with the start of a wait.
+// errWaits ends an attempt in a pull worker whose signal has not come yet. The worker's result then starts the
+// wait.
 var errWaits = errors.New("the job waits for its signal")
 
 // leaseSaver is the saver of a pull worker.
@@ -149,8 +158,8 @@ type leaseSaver struct {
 // savedAnswer is the answer of POST /v1/lease/saved.
 type savedAnswer struct {
 	Status string
-	Saved  map[string]json.RawMessage // of a read
-	Move   bool                       // of a save: the node of the lease drains
+	Saved  map[string]json.RawMessage // in the answer to a read
+	Move   bool                       // in the answer to a save: the lease's node drains, so the job should yield
 }
 
 func (s *leaseSaver) call(request map[string]any) (answer savedAnswer, err error) {

@@ -9,19 +9,18 @@
 //
 // # Producers
 //
-// Each item of the plan has a number and belongs to one producer. A producer calls
-// the library or runs "kelpie enqueue", and writes a line to client.jsonl before
-// and after each call. The number of a call is its item + its try * items of the
-// plan.
+// Each item of the plan has a number and belongs to one producer. A producer calls the library or runs "kelpie
+// enqueue", and writes a line to client.jsonl before and after each call. The number of a call tells its item and
+// its try: in a plan of 1,000 items, the calls of item 7 have the numbers 7, 1007, 2007 and so on.
 //
 // If a call failed for a reason that may pass (Redis is away, full or busy), the
 // producer repeats it after a pause until the run is over. If the outcome is
 // unknown, it repeats the call only if it had chosen the id: then Redis refuses a
 // job that is already stored.
 //
-// Calls of a killed producer without an end are unknown as well. A new process with
-// the same number reads client.jsonl and continues after them. A "kelpie enqueue"
-// that the killed one had started may still store its jobs.
+// If a producer is killed, its calls without an end have an unknown outcome as well. A new process with the same
+// number reads client.jsonl and continues after those calls. A "kelpie enqueue" that the killed producer had
+// started may still store its jobs.
 //
 // # The operator
 //
@@ -33,10 +32,9 @@
 //
 // # The payload and the ledger
 //
-// A payload is a JSON object that begins with a checksum of all bytes behind it.
-// Producers and handlers record the checksum of the whole payload, and the end of
-// the run reads it from Redis. So a payload that was swapped for another good one is
-// found too.
+// A payload is a JSON object that begins with a checksum of all bytes that follow it, which reveals a damaged
+// payload. Producers and handlers also record the checksum of the whole payload, and the run reads it from Redis at
+// its end. That reveals a payload that was swapped for another intact one.
 //
 // Each process of a node has a ledger file. A handler writes its start before it
 // does anything, and its end before it returns or panics, with one write(2) each. A
@@ -59,8 +57,7 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Kind is the kind of every job of a chaos run. Its payload is made by Seal and
-// checked by Verify.
+// Kind is the kind of the jobs that Worker.Handle runs. Their payload is made by Seal and checked by Verify.
 var Kind = queue.Define[[]byte]("chaos.work")
 
 // Task says what a job's handler does.
@@ -68,18 +65,18 @@ type Task struct {
 	Op       string        `json:"op"`                 // "<client>/<n>": the call that makes the job
 	Run      time.Duration `json:"run"`                // how long an attempt runs, ns
 	Acts     []Act         `json:"acts,omitempty"`     // by attempt from 1, the last one for all later ones; none: OK
-	Nap      time.Duration `json:"nap,omitempty"`      // of Snooze, ns
+	Nap      time.Duration `json:"nap,omitempty"`      // the length of a Snooze, ns
 	Hold     time.Duration `json:"hold,omitempty"`     // each attempt holds the job's group so long, ns
 	Children int           `json:"children,omitempty"` // number of jobs that Child enqueues
 	Pad      string        `json:"pad,omitempty"`      // a filler
 	Writes   bool          `json:"writes,omitempty"`   // each attempt writes output while it runs
 
-	// Of a job that saves or waits.
+	// These fields are for a job that saves or waits.
 	Wait  time.Duration `json:"wait,omitempty"`  // it first waits for its signal, at most so long, ns
 	Items int           `json:"items,omitempty"` // each takes Run, and is followed by a save
 	Stuck bool          `json:"stuck,omitempty"` // its cursor stays at 0
 
-	// Of a job of a flow.
+	// These fields are for a job of a flow.
 	Flow        history.FlowJob `json:"flow,omitzero"`
 	Adds        []string        `json:"adds,omitempty"`         // each attempt adds a job to each of these steps
 	BeforeRetry Act             `json:"before_retry,omitempty"` // replaces Acts until the flow is retried
@@ -91,13 +88,15 @@ type Act string
 // The acts. All but IgnoreContext end early, with the outcome "cut", when their
 // context ends.
 const (
-	OK            Act = "ok"
-	Fail          Act = "fail"
-	Panic         Act = "panic"
-	Snooze        Act = "snooze"  // for Nap if its fence is a multiple of 4, else OK; a snooze does not count as an attempt, so the fence decides
+	OK    Act = "ok"
+	Fail  Act = "fail"
+	Panic Act = "panic"
+	// snoozes for Nap if the fence is a multiple of 4, else OK; the fence decides because a snooze does not count
+	// as an attempt
+	Snooze        Act = "snooze"
 	Discard       Act = "discard" // fails for good
 	Overrun       Act = "overrun" // runs until its context ends, at most a minute
-	IgnoreContext Act = "deaf"    // runs for Run even if its context ends, then OK; the name in payloads is older
+	IgnoreContext Act = "deaf"    // runs for Run even if its context ends, then OK
 	Child         Act = "child"   // enqueues Children jobs, then OK
 	RemoveSelf    Act = "remove"  // removes its job as an operator would, and fails
 )

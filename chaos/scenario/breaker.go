@@ -6,8 +6,9 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 )
 
-// breakerScenarios test the circuit breakers. failing-one and failing-all are short halves of
-// failing-node, for planted bugs.
+// breakerScenarios test the circuit breakers. A node whose handlers fail while the others do well must pause, but a
+// failure on all nodes must not stop the whole cluster. failing-one and failing-all are the two halves of
+// failing-node, and are short so that the self-test can run them for each planted bug.
 var breakerScenarios = []Scenario{
 	{
 		Name: "failing-node", Says: "every handler of one node fails, later those of all nodes, and one is killed: a failing node pauses, at least half of the nodes never do, and a healed node works again",
@@ -33,8 +34,9 @@ var breakerScenarios = []Scenario{
 	},
 }
 
-// failingTenant has about as much work as two nodes can do, so the third one often has the only free
-// workers. No job is short enough to complete there.
+// failingTenant sets a load of which a fifth fails on every node. It is about as much work as two nodes can do, so
+// the crashing third node often has the only free workers. No job is short enough to complete there before the next
+// kill.
 func failingTenant(s *history.Settings) {
 	s.Workers, s.Queues, s.Settle = 4, s.Queues[:1], 30*sec
 	s.Work = history.Work{Producers: 1, Shortest: 2 * sec, Longest: 3 * sec, Even: true, Doomed: 200}
@@ -47,19 +49,21 @@ func steady(d time.Duration) history.Settings {
 	})
 }
 
-// oneFails leaves the node time for its last pause, which is at most a second longer than the fault.
+// oneFails lets the handlers of one node fail for d, while all nodes reload their settings. It then leaves time for
+// the node's last pause, which is at most a second longer than the fault.
 func oneFails(p *planner, d time.Duration) {
 	p.cursor += p.between(sec, 1500*ms)
 	end := p.cursor + 2*d + 6*sec
 	p.add(history.Fault{Kind: "fail-handlers", Aim: "random", For: d})
-	for range 4 { // if each ended the pause, the node would claim far more jobs than the judge allows
+	for range 4 { // if each reload ended the pause, the node would claim far more jobs than the judge allows
 		p.cursor += p.between(1200*ms, 1500*ms)
 		p.add(history.Fault{Kind: "reload", Aim: "all"})
 	}
 	p.cursor = end
 }
 
-// allFail lasts until the others have long stopped comparing themselves with the killed node.
+// allFail lets the handlers of all nodes fail, and kills one node after 6 s. The fault lasts until long after the
+// other nodes have stopped comparing themselves with the killed node.
 func allFail(p *planner) {
 	p.cursor += p.between(500*ms, sec)
 	p.add(history.Fault{Kind: "fail-handlers", Aim: "all", For: 23 * sec})

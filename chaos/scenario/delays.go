@@ -2,16 +2,21 @@ package scenario
 
 import "fmt"
 
+// On one computer Redis answers almost at once, which hides what only happens with real latency. For example, a
+// node prefetches short jobs ("takes jobs ahead") to bridge the round trip. The option --delays gives a scenario
+// the delays of a network and a disk. It also adds bursts of short jobs just before the faults, so that the faults
+// hit nodes that hold prefetched jobs.
+
 const (
 	// The delays of ordinary virtual machines in one region.
 	roundTrip, syncTime = ms, 2 * ms
 
-	// Handlers of the usual length would keep nodes from taking jobs ahead.
+	// Handlers of the usual length are shortened, because nodes prefetch only short jobs.
 	usualLongest, shortLongest = 150 * ms, 30 * ms
 
 	mostBursts    = 16
-	burstLead     = 400 * ms // before its fault
-	jobsPerWorker = 60       // of a burst; they keep all workers busy for half a second or more
+	burstLead     = 400 * ms // how long before its fault a burst is enqueued
+	jobsPerWorker = 60       // in a burst; they keep all workers busy for half a second or more
 )
 
 // checkDelays says why a scenario cannot run with delays.
@@ -22,8 +27,7 @@ func (s Scenario) checkDelays(o Options) error {
 	return nil
 }
 
-// addDelays sets the delays, and plans bursts of short jobs, so that faults hit nodes that have
-// taken jobs ahead.
+// addDelays sets the delays, and plans a burst before up to mostBursts of the faults.
 func (p *planner) addDelays() {
 	s := &p.settings
 	s.RoundTrip, s.Sync = roundTrip, syncTime

@@ -5,7 +5,9 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 )
 
-// editScenarios test "kelpie jobs edit".
+// editScenarios test "kelpie jobs edit". A move to another queue takes several steps, so a job could be lost or
+// doubled if the command dies between them. These plans kill only nodes: the run itself starts and kills the
+// command when Work.Edited is set (see chaos/edits.go).
 var editScenarios = []Scenario{
 	{
 		Name: "edits", Says: "jobs are edited and moved, while nodes and the editing command are killed: no job is lost or in two queues, and each runs with its new values",
@@ -19,8 +21,8 @@ var editScenarios = []Scenario{
 	},
 }
 
-// edited keeps many jobs delayed or waiting, so that each command finds some. Producers only
-// enqueue: they would look for a job in its old queue.
+// edited keeps many jobs delayed or waiting, so that each command finds some. The producers only enqueue, because a
+// later call such as a cancel would look for a job in its old queue.
 func edited(s *history.Settings) {
 	s.Workers, s.Settle = 4, 25*sec
 	s.Work = history.Work{

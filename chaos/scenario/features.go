@@ -6,7 +6,9 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 )
 
-// featureScenarios test unique jobs, schedules, groups and pull workers.
+// featureScenarios test unique jobs, capacities, schedules, upgrades, groups and pull workers. Each of these
+// features keeps state of its own in Redis, which a crash or a lost reply could leave wrong. So each scenario uses
+// a load that leans on its feature, and needs proof that the feature's rules were put to the test.
 var featureScenarios = []Scenario{
 	{
 		Name: "unique", Says: "jobs with unique keys fail and are retried, nodes are killed and Redis is set back: a key has one owner, refuses jobs only while it is held, and is gone at the end",
@@ -96,7 +98,7 @@ var featureScenarios = []Scenario{
 		Name: "pull-ahead", Says: "pull workers that ask ahead are killed, stopped and frozen, while limits and rates change: no job is lost, no limit is exceeded, and a job that is given back spends nothing",
 		Settings: cluster(2, 2_100, 18*sec, pulled(5, 0), durable, askAhead), Bars: limits(),
 		plan: func(p *planner) {
-			for range 2 { // two workers at a time, since not each freeze meets a job that was held ahead
+			for range 2 { // two workers at a time, because not every freeze meets a prefetched job
 				repeat(sec, 2*sec, stopWorker)(p)
 				p.cursor = sec
 			}
@@ -109,8 +111,8 @@ var featureScenarios = []Scenario{
 	},
 }
 
-// askAhead lets pull workers ask a plain, a limited and a grouped queue for jobs ahead. Each queue has
-// a backlog from the first second on. Some of these jobs get a slot in time, and some do not.
+// askAhead lets pull workers prefetch jobs from a plain, a limited and a grouped queue. Each queue has a backlog
+// from the first second on. Some prefetched jobs get a slot in time, and others are given back.
 func askAhead(s *history.Settings) {
 	s.Queues, s.Workers, s.PullAhead = []string{"plain", "limited", "grouped"}, 6, 3
 	dueTogether(250, sec)(s)
@@ -118,8 +120,8 @@ func askAhead(s *history.Settings) {
 	s.Work.LimitedQueue, s.Work.GroupedQueue, s.Work.Grouped, s.Work.Impatient = "limited", "grouped", 500, 0
 }
 
-// pulled lets n pull workers run the jobs. The share long of the jobs outlasts a lease, and
-// the time in which a dead node is found. Pull workers enqueue no jobs and do not panic.
+// pulled lets n pull workers run the jobs. Of a thousand jobs, "long" run for longer than a lease, and longer than
+// it takes to detect a dead node. The handlers of pull workers enqueue no jobs and do not panic.
 func pulled(n, long int) option {
 	return func(s *history.Settings) {
 		s.PullWorkers, s.PullLease, s.Workers = n, 3*sec, 100
@@ -127,8 +129,8 @@ func pulled(n, long int) option {
 	}
 }
 
-// durable lets pull workers ask for durable leases. No job times out: the log does not say whether
-// a worker has failed a job, or the node that took over its lease.
+// durable lets pull workers ask for durable leases, which outlive their node. No job times out, because the log
+// would not say whether the worker failed the job or the node that took over the lease.
 func durable(s *history.Settings) { s.PullDurable, s.Work.Overrun = true, 0 }
 
 // stopWorker stops a pull worker for longer than its lease.

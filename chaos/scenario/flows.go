@@ -5,8 +5,9 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 )
 
-// flowScenarios run random flows. Redis loses writes early, so that the later flows are judged
-// without any excuse.
+// flowScenarios run random flows while nodes die and Redis loses writes. No step may start early, and each flow
+// must end. The judge excuses some things in a flow that ran while Redis lost writes. So those faults come early in
+// the run, and the later flows are judged without any excuse.
 var flowScenarios = []Scenario{
 	{
 		Name: "flows", Says: "random flows fail, are retried and cancelled, while nodes are killed, replies are lost and Redis is set back: no step starts early, no flow hangs, and each job counts once",
@@ -48,7 +49,8 @@ func flows(n int) option {
 	}
 }
 
-// flowNeeds sets the needs of both scenarios. losing is the kind of fault that loses writes.
+// flowNeeds sets the events that both scenarios need in order to pass. losing is the kind of fault that loses
+// writes.
 func flowNeeds(p *planner, losing string) {
 	p.needs["kills mid-job"], p.needs["sweeper kills"], p.needs["flows during lost writes"] = 1, 1, p.count(losing, "")
 	p.needs["ended flows"], p.needs["cancelled flows"], p.needs["jobs of retried flows"], p.needs["reserved ids"] = 50, 10, 1, 1
