@@ -13,10 +13,14 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// Each tick of a schedule must create exactly one job, even if the sweeper dies at that moment. In a scenario with
+// schedules, the run sets some that fire each second, and removes them at its end so that the queues can empty. It
+// notes a first and a last tick in run.json, so that the judge knows which ticks to expect.
+
 func scheduleName(i int) string { return fmt.Sprintf("schedule-%d", i+1) }
 
-// setSchedules sets the schedules of the run and records each as a call. It waits for their
-// first tick: the time that a sweeper needs to find a new schedule is no lateness.
+// setSchedules sets the schedules of the run, and records each as a call. It then waits for their first tick, so
+// that the time that the sweeper needs to find a new schedule does not count as lateness.
 func (r *run) setSchedules(ctx context.Context) error {
 	s := r.plan.Settings
 	if s.Work.Schedules == 0 {

@@ -21,14 +21,18 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// runRedis is the Redis of a run. The user's own has neither redis nor failover: nothing is
-// done to it.
+// A scenario runs on one Redis, on Sentinel, on a Redis Cluster or on three machines, and the user may bring a
+// Redis of their own. This file starts the right one, and describes it in a runRedis, so that the rest of the run
+// need not tell them apart. It also has the waits and the clean-up in Redis at the end of a run.
+
+// runRedis is the Redis of a run. For the user's own Redis, the fields from redis to machines are nil, so that no
+// fault can touch it.
 type runRedis struct {
 	url      string
-	upstream string // host:port behind the proxies; "": they do not understand the connection
+	upstream string // host:port behind the proxies; "" if no proxy can work with this Redis
 	topology string
-	fsync    string   // of the run's own servers
-	dirs     []string // of their data
+	fsync    string   // the setting appendfsync of the run's own servers
+	dirs     []string // the folders of their data
 	redis    fault.Redis
 	failover func(context.Context) error
 	sentinel *redisserver.Sentinel
@@ -80,8 +84,8 @@ func openStore(ctx context.Context, r *run) (runRedis, error) {
 	}, nil
 }
 
-// clusterStore starts a Redis Cluster. With ClocksApart, the third shard has the right time and
-// the sessions. The first is behind it, and the second ahead.
+// clusterStore starts a Redis Cluster. With ClocksApart, the third shard, which stores the sessions, has the right
+// time. The clock of the first shard is behind, and the clock of the second is ahead.
 func clusterStore(ctx context.Context, r *run, o redisserver.Options) (runRedis, error) {
 	all := redisserver.ClusterOptions{Options: o, Replicas: true, NodeTimeout: 3 * time.Second}
 	if d := r.Scenario.Server.ClocksApart; d != 0 {
@@ -100,8 +104,8 @@ func clusterStore(ctx context.Context, r *run, o redisserver.Options) (runRedis,
 	return st, nil
 }
 
-// foreignStore describes the user's own Redis. It gets no proxies with TLS, which they
-// cannot read, or with Sentinel or a cluster, where Redis names the masters.
+// foreignStore describes the user's own Redis. It gets no proxies if it uses TLS, which a proxy cannot read. Nor
+// does it with Sentinel or a cluster, because Redis then tells the nodes the real addresses of the masters.
 func foreignStore(address string) (runRedis, error) {
 	st := runRedis{url: address, topology: "external Redis, no proxies"}
 	u, err := url.Parse(address)
@@ -116,7 +120,7 @@ func foreignStore(address string) (runRedis, error) {
 	return st, nil
 }
 
-// through is the store's address with another host and port.
+// through returns the URL of Redis with its host and port replaced by those of a proxy.
 func (st *runRedis) through(addr string) string {
 	u, err := url.Parse(st.url)
 	if err != nil {
@@ -141,8 +145,8 @@ func (st *runRedis) durable(s queue.Server) string {
 	return "unknown"
 }
 
-// ownRedis is a server of the run. Its FlushAll turns the logs on again in the same
-// transaction, so that no transition is missing.
+// ownRedis is a server that the run has started. Its FlushAll turns the logs on again in the same transaction, so
+// that the logs miss no change of a job.
 type ownRedis struct {
 	*redisserver.Server
 	run *run

@@ -156,7 +156,7 @@ func (r *run) node(ctx context.Context, name, redisURL, api string) process.Comm
 	env := r.addresses(redisURL, api)
 	c := process.Command{Name: name, Program: r.Kelpie, Dir: r.workDir}
 	c.Args = []string{"node", "--name", name, "--gossip", net.JoinHostPort(host, r.freePort(ctx))}
-	// several nodes must not share the state directory of a CI service
+	// Several nodes must not share the state directory of a CI service.
 	c.Env = append(slices.Clone(env), "STATE_DIRECTORY=")
 	onlyAPI := name == "api" && r.Config != nil
 	if !onlyAPI && r.Outbox != "" {

@@ -68,13 +68,13 @@ func (r *run) intercept(ctx context.Context, c *appCopy, name string, args []str
 	r.mu.Lock()
 	r.sessions[values[0]] = c
 	q.asked[overlap.Request{Values: values}.KindLimits()] = true
-	// a node announces only its first pull worker, so a restarted one joins by claiming jobs
+	// A node announces only its first pull worker, so a restarted worker joins by claiming jobs.
 	if c != nil && c.again && values[2] != "0" {
 		c.joined = true
 	}
 	r.mu.Unlock()
 	var results []result
-	// three arguments for each result: id, token and act (see verbOf)
+	// Each result takes three arguments: id, token and act (see verbOf).
 	for i := exchangeHead; i+2 < len(values); i += 3 {
 		results = append(results, result{id: values[i], token: values[i+1], verb: verbOf(values[i+2])})
 	}

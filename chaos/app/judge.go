@@ -126,7 +126,7 @@ func (r *run) cause(a attempt) string {
 		return a.refused
 	case a.verb == crashed:
 		return cmp.Or(r.faultOf(a), byCrash)
-	// a job released during a kill never reached the killed worker
+	// A job that was released during a kill never reached the killed worker.
 	case a.verb == string(jobdata.OutcomeRelease) && r.faultOf(a) != Kill:
 		return r.faultOf(a)
 	case a.verb == string(jobdata.OutcomeRetry):

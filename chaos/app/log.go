@@ -118,7 +118,7 @@ func (l *jobLog) apply(q *queueLog, e store.LogEntry) {
 		if delete(l.open, key); !j.state.Over() && j.state.Place != life.Nowhere {
 			l.open[key] = j
 		}
-		// scheduled jobs and jobs without a handler move for ever, so that is no progress
+		// Late jobs and jobs without a handler keep moving for ever, so their moves are no progress.
 		if !j.late && !(wasUnserved && j.state.Unserved) {
 			l.moved = e.At
 		}

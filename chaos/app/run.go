@@ -160,7 +160,7 @@ const FilesDir = "files"
 
 // withRedis starts Redis, performs the run and judges it.
 func (r *run) withRedis(ctx context.Context) (*Report, error) {
-	// outside Dir, because people publish the report and the configuration has secrets
+	// This folder is outside Dir, because people publish the report and the configuration contains secrets.
 	private, err := os.MkdirTemp("", "kelpie-chaos-app-")
 	if err != nil {
 		return nil, err

@@ -47,7 +47,7 @@ func (r *run) awaitIdle(ctx context.Context, end *ending) error {
 	began := time.Now()
 	for idle := false; ; {
 		err, wasIdle := history.Sleep(ctx, 2*readEvery), idle
-		// read first, so that the logs contain the jobs of all deleted rows
+		// The outbox is read before the logs, so that the logs contain the jobs of all deleted rows.
 		if err == nil && idle && r.ReadOutbox != nil {
 			if end.outbox, err = r.ReadOutbox(ctx); err != nil {
 				return fmt.Errorf("--outbox: %w", err)

@@ -195,7 +195,7 @@ func (p *planner) job(i int) {
 		p.planChange(d, Revive, d.Delay+time.Duration(d.Max)*(d.Task.Run+shortBackoff.Delay(d.Max))+p.between(time.Second, 3*time.Second))
 	}
 	if ended := p.drawEnd(); ended != "" && !moved && !revived && d.Due == 0 {
-		// before, during or after the job's run
+		// The call may come before, during or after the job's run.
 		p.planChange(d, ended, p.between(0, d.Delay+2*d.Task.Run+shortBackoff.Base))
 	}
 }

@@ -91,8 +91,8 @@ const (
 	OK    Act = "ok"
 	Fail  Act = "fail"
 	Panic Act = "panic"
-	// snoozes for Nap if the fence is a multiple of 4, else OK; the fence decides because a snooze does not count
-	// as an attempt
+	// Snooze snoozes for Nap if the fence is a multiple of 4, and is OK otherwise. The fence decides, because a
+	// snooze does not count as an attempt.
 	Snooze        Act = "snooze"
 	Discard       Act = "discard" // fails for good
 	Overrun       Act = "overrun" // runs until its context ends, at most a minute

@@ -6,7 +6,13 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 )
 
-// machineScenarios run on three machines with confirmed replies. The two short ones find planted bugs.
+// On three machines, Kelpie promises that no failover undoes a confirmed call. These scenarios let whole machines
+// fail, each with its Redis, its Sentinel and its node. The promise holds only while one machine fails at a time.
+// So the plans leave time after each fault until the reserve is whole, which means that the replicas and Sentinels
+// are ready for another failover.
+
+// machineScenarios run on three machines with confirmed replies. The self-test uses the two short ones to find
+// planted bugs.
 var machineScenarios = []Scenario{
 	onMachines("machine-loss", "one of three machines after the other is killed, frozen, cut off or wiped, also while replicas lag: nothing confirmed is undone, and no job with one attempt starts twice",
 		390*sec, loseMachines(sec, 3*sec)),
@@ -25,6 +31,7 @@ var machineScenarios = []Scenario{
 		}),
 }
 
+// machineFaults are the ways to lose a machine, from which the long scenarios draw.
 var machineFaults = []history.Fault{
 	{Kind: "machine-kill", Aim: "master", For: 10 * sec},
 	{Kind: "machine-kill", Aim: "master"},
@@ -32,7 +39,7 @@ var machineFaults = []history.Fault{
 	{Kind: "machine-wipe", Aim: "master", For: 10 * sec},
 	{Kind: "machine-wipe", Aim: "master"},
 	{Kind: "machine-wipe", Aim: "replica", For: 7 * sec},
-	{Kind: "machine-freeze", Aim: "master", For: 4 * sec}, // it goes on in the middle of the failover
+	{Kind: "machine-freeze", Aim: "master", For: 4 * sec}, // the machine wakes up in the middle of the failover
 	{Kind: "machine-freeze", Aim: "replica", For: 7 * sec},
 	{Kind: "machine-cut", Aim: "master", For: 12 * sec},
 	{Kind: "machine-cut", Aim: "replica", For: 7 * sec},
@@ -42,7 +49,8 @@ var machineFaults = []history.Fault{
 	{Kind: "machine-failover", Aim: "replica", For: 3 * sec},
 }
 
-// loseMachines plans all machineFaults in a drawn order, with a pause between these bounds before each.
+// loseMachines plans all machineFaults in a random order, and repeats that order until the run is over. The pause
+// before each fault is drawn between from and to.
 func loseMachines(from, to time.Duration) func(*planner) {
 	return func(p *planner) {
 		order := p.rand.Perm(len(machineFaults))
@@ -52,11 +60,12 @@ func loseMachines(from, to time.Duration) func(*planner) {
 	}
 }
 
-// addLoss plans one of machineFaults if it fits into the run. Half of the time, replicas lag before it.
+// addLoss plans one of machineFaults if it fits into the run. In half of the cases, replicas lag before the fault:
+// Times says how many, and Delay for how long.
 func (p *planner) addLoss(f history.Fault) {
 	if f.Kind != "machine-link" && p.rand.IntN(2) == 0 {
 		f.Times, f.Delay = 1, p.between(200*ms, 2*sec)
-		if f.Aim == "master" { // if the other replica lagged too, two machines would have failed
+		if f.Aim == "master" { // only then may both replicas lag; otherwise two machines would have failed
 			f.Times += p.rand.IntN(2)
 		}
 	}
@@ -71,7 +80,7 @@ func (p *planner) addOnMachine(f history.Fault) {
 	p.cursor += f.Delay
 	switch {
 	case f.Kind == "machine-freeze":
-		p.cursor += 30 * sec // the Sentinel rests
+		p.cursor += 30 * sec // a Sentinel that was frozen stays passive for 30 s (TILT mode)
 	case f.Aim == "master", f.Kind == "machine-failover":
 		p.cursor += 12 * sec
 	default:
@@ -79,7 +88,8 @@ func (p *planner) addOnMachine(f history.Fault) {
 	}
 }
 
-// onMachines returns a scenario whose load has each kind of write on whose reply somebody acts.
+// onMachines returns a scenario on three machines. Its load contains every kind of write whose reply somebody acts
+// on, because a failover that undid such a write would do harm.
 func onMachines(name, says string, d time.Duration, plan func(*planner)) Scenario {
 	load := func(s *history.Settings) {
 		s.Queues, s.Workers = []string{"a", "b", "pulled"}, 20

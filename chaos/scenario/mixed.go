@@ -7,6 +7,10 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 )
 
+// Most scenarios test one kind of fault, but some bugs need one fault to follow another. The scenario "mixed",
+// which is the default of "kelpie chaos run", draws its faults from nearly all kinds. This file also has a short
+// version of it, and the scenarios in which the load or an operator is the main test.
+
 var mixed = Scenario{
 	Name:     "mixed",
 	Says:     "faults of all kinds, drawn from the seed: kills, stops, cut connections, lost replies, full queues and outages of Redis",
@@ -15,8 +19,7 @@ var mixed = Scenario{
 	plan: planMixed,
 }
 
-// smoke is for other versions of Redis than the usual one: each kind of recovery
-// once.
+// smoke is a short run for testing other versions of Redis than the usual one. It meets each kind of recovery once.
 var smoke = Scenario{
 	Name:     "smoke",
 	Says:     "half a minute: a kill, a kill of the sweeper, a graceful stop, a stop beyond the lease, lost replies, flushed scripts and a restart of Redis",
@@ -34,8 +37,8 @@ var smoke = Scenario{
 	needs: needs{"kills mid-job": 1, "stops beyond the lease": 1},
 }
 
-// planMixed plans once each fault that every run must have, in a drawn order, and
-// fills the rest of the time with any kinds.
+// planMixed first plans the faults that every run must have, in a random order. It fills the rest of the time with
+// faults of any kind.
 func planMixed(p *planner) {
 	sure := []draw{killHolder, stopLong, killSweeper, dropReply, killHolder, killProducer, fillQueues}
 	p.rand.Shuffle(len(sure), func(i, j int) { sure[i], sure[j] = sure[j], sure[i] })
@@ -96,15 +99,14 @@ var anything = []draw{
 	delaying("late-copy"), delaying("late"), delaying("hold"),
 }
 
-// delaying is a fault of one command that arrives later, or once more.
+// delaying draws a fault that makes one command arrive late, or a second time.
 func delaying(kind string) draw {
 	return func(p *planner, _ int) history.Fault {
 		return onCommand(kind, p.rand.IntN(7), p.between(50*ms, 3*sec))
 	}
 }
 
-// lasting draws the length of a fault, and a delay of messages and a number of
-// times for the kinds that need them.
+// lasting is like lasts, but also draws a Delay of messages and a number of Times, which some kinds of fault need.
 func lasting(kind, aim string, from, to time.Duration) draw {
 	return func(p *planner, _ int) history.Fault {
 		return history.Fault{

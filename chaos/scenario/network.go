@@ -2,7 +2,10 @@ package scenario
 
 import "github.com/kelpiehq/kelpie/chaos/history"
 
-// networkScenarios cut and slow the connections between nodes and to Redis.
+// networkScenarios cut and slow the connections between nodes and to Redis. No process dies in them, so Kelpie must
+// tell a node that has really lost Redis from one that is only slow or misses gossip. The first must lose its jobs
+// to other nodes, and the second must keep them. Two scenarios lose or repeat single commands, which must still
+// count exactly once.
 var networkScenarios = []Scenario{
 	{
 		Name: "cut-redis", Cases: []string{"C020"},

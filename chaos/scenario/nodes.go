@@ -6,7 +6,9 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 )
 
-// nodeScenarios kill, stop and restart nodes.
+// nodeScenarios test Kelpie's main promise: no accepted job is lost, whichever node dies and whenever it dies. They
+// kill, freeze ("stop") and gracefully end ("term") nodes while Redis and the network stay healthy. Most faults aim
+// at a "holder", a node that holds jobs at that moment, or at the sweeper.
 var nodeScenarios = []Scenario{
 	{
 		Name: "kills", Cases: []string{"C002", "C035"},
@@ -107,6 +109,8 @@ func termKill(p *planner, _ int) history.Fault {
 	return history.Fault{Kind: "term-kill", Aim: "holder", For: sec, Delay: p.between(0, 1500*ms)}
 }
 
+// killHolders plans 16 kills of nodes that hold jobs. All but one of them must hit running jobs for the run to
+// count.
 func killHolders(p *planner) {
 	for p.next(2*sec, 5*sec) && len(p.faults) < 16 {
 		p.add(history.Fault{Kind: "kill", Aim: "holder", For: p.between(0, 4*sec)})
@@ -114,7 +118,8 @@ func killHolders(p *planner) {
 	p.needs["kills mid-job"] = max(1, len(p.faults)-1)
 }
 
-// inCalls plans no timeouts: they would end the other jobs of a call, which have plans of their own.
+// inCalls lets the handler take up to size jobs in one call. No job is planned to time out, because its timeout
+// would also end the other jobs of the call, which have planned outcomes of their own.
 func inCalls(size int) option {
 	return func(s *history.Settings) { s.Work.CallSize, s.Work.Overrun = size, 0 }
 }

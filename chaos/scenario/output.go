@@ -5,7 +5,9 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 )
 
-// outputScenarios test the output of jobs.
+// outputScenarios test the output that a job writes while it runs. A reader that follows the job must end up with
+// the text of the last attempt, even if an old attempt keeps writing or a write arrives twice. The readers are in
+// chaos/followers.go.
 var outputScenarios = []Scenario{
 	{
 		Name: "output", Says: "jobs write and callers follow, while their nodes are killed and frozen, and writes lose their reply or arrive twice: each follower ends with the text of the last attempt",
@@ -33,11 +35,13 @@ var outputScenarios = []Scenario{
 	},
 }
 
-// written lets each attempt write for about a second. Some go on after they have lost their job.
+// written lets each attempt write for about a second. Half of the handlers ignore their context, and so keep
+// writing after they have lost their job.
 func written(s *history.Settings) {
 	s.Work = history.Work{Written: true, Producers: 2, Shortest: 600 * ms, Longest: 1400 * ms, Failing: 100, Doomed: 20, IgnoringContext: 500}
 }
 
+// onOutputCommand alternates between a late copy of a write of output and the loss of its reply.
 func onOutputCommand(_ *planner, i int) history.Fault {
 	f := history.Fault{Kind: "drop-reply", Aim: "holder", Script: "appendoutput", Nth: 1, Times: 2}
 	if i%2 == 0 {

@@ -8,6 +8,11 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 )
 
+// Each scenario describes its faults with the small functions of this file. For example, repeat(2*sec, 4*sec,
+// lasts("kill", "holder", 0, sec)) means: wait 2 to 4 s, kill a node that holds jobs, keep it down for up to 1 s,
+// and repeat that until the run is over. The planner moves a cursor through the time of the run, and puts each
+// fault where the cursor stands. A plan that sets the cursor back lays a second series of faults over the first.
+
 // ms and sec keep the tables of the scenarios short.
 const (
 	ms  = time.Millisecond
@@ -18,8 +23,8 @@ const (
 // latest, so that work goes on around it.
 const lastStart = 3 * sec
 
-// needs holds the minimum count of each event, see check.Coverage. The values every and
-// half depend on the number of planned faults.
+// needs says how often each event must have occurred for a run to count: see check.Coverage. With fewer the verdict
+// is UNKNOWN. The values every and half depend on the number of planned faults.
 type needs map[string]int
 
 const (
@@ -83,7 +88,7 @@ func (p *planner) count(kind, aim string) (n int) {
 	return n
 }
 
-// finish orders and numbers the faults, and decides what is needed.
+// finish sorts and numbers the faults, and turns the needs every and half into numbers.
 func (p *planner) finish() {
 	slices.SortStableFunc(p.faults, func(a, b history.Fault) int { return int(a.At - b.At) })
 	for i := range p.faults {
@@ -129,8 +134,7 @@ func once(from, to time.Duration, next draw) func(*planner) {
 // nothing plans no fault: the work itself is the test.
 func nothing(*planner) {}
 
-// lasts is a fault of this kind and aim. Its length is drawn from these bounds,
-// unless they are the same.
+// lasts draws a fault of this kind and aim, whose length is between from and to.
 func lasts(kind, aim string, from, to time.Duration) draw {
 	return func(p *planner, _ int) history.Fault {
 		f := history.Fault{Kind: kind, Aim: aim, For: from}
@@ -146,9 +150,9 @@ func inTurn(all ...draw) draw {
 	return func(p *planner, i int) history.Fault { return all[i%len(all)](p, i) }
 }
 
-// onCommand is a fault of a single command. The scripts take turns; those that run
-// often come more often. Seven is no multiple of the number of kinds, so each kind
-// meets each script.
+// onCommand returns a fault that hits a single command. The scripts take turns, and those that run often are listed
+// more often. The list has seven entries, and the plans cycle through fewer kinds of fault, so that each kind meets
+// each script.
 func onCommand(kind string, i int, delay time.Duration) history.Fault {
 	scripts := []struct{ name, aim string }{
 		{"exchange", "holder"}, {"enqueue", "producer"}, {"exchange", "random"}, {"beat", "random"},

@@ -6,7 +6,9 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 )
 
-// redisScenarios break Redis itself.
+// redisScenarios break Redis itself: it is killed, frozen, full, busy or set back. An outage hits all nodes alike,
+// so it must not get any node declared dead. Where Redis really loses writes, the scenario's Loss says how old a
+// lost job may be. Most of these scenarios cannot run on the user's own Redis.
 var redisScenarios = []Scenario{
 	{
 		Name: "redis-kill", Says: "kill -9 and restart of a Redis that syncs each write (appendfsync always): no job is lost, and no loss is announced",

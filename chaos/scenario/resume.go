@@ -6,7 +6,9 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 )
 
-// resumeScenarios test jobs that save and wait.
+// resumeScenarios test jobs that save their progress or wait for a signal. After a crash, such a job must continue
+// from its last save, and an old attempt must not overwrite what the new one saves. A signal must arrive even if it
+// races with the start of the wait. The jobs themselves are in chaos/load/resume.go.
 var resumeScenarios = []Scenario{
 	{
 		Name: "resume", Says: "jobs save after each item and wait for signals, while nodes are killed, frozen and drained, and calls lose their reply or arrive twice: no item is skipped, and no signal is lost",
@@ -72,8 +74,8 @@ var resumeNeeds = needs{
 	"signals before the wait began": 20, "signals that woke a job": 20, "signals after the timeout": 3, "repeated waits": 3,
 }
 
-// resumeFaults kills, freezes and stops the processes that run the jobs. With proxies, calls also
-// lose their reply or arrive twice.
+// resumeFaults kills, freezes and gracefully ends the processes that run the jobs. If the run has proxies, which it
+// lacks on a Redis Cluster, calls also lose their reply or arrive twice.
 func resumeFaults(aim string, proxies bool) func(*planner) {
 	return func(p *planner) {
 		kill := lasts("kill", aim, 500*ms, sec)
@@ -89,8 +91,8 @@ func resumeFaults(aim string, proxies bool) func(*planner) {
 	}
 }
 
-// onSavedCommand loses the reply to a save, a signal or a result, or repeats the call after some
-// further items.
+// onSavedCommand loses the reply to a save, a signal or a result. Or it repeats the call 350 ms later, when the job
+// has saved some further items.
 func onSavedCommand(_ *planner, i int) history.Fault {
 	calls := []struct{ script, aim string }{{"save", "holder"}, {"signal", "producer"}, {"save", "holder"}, {"exchange", "holder"}, {"save", "holder"}}
 	c := calls[i%len(calls)]

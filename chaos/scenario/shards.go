@@ -6,7 +6,9 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 )
 
-// shardScenarios run on a Redis Cluster.
+// shardScenarios run on a Redis Cluster of three masters, each with one of the queues. The sessions and the
+// sweeper's lock are on one of those masters, which the faults name as history.ClusterLog. The scenarios show that
+// nodes recover as they do on one Redis, and that the failure of one shard does not stop the queues on the others.
 var shardScenarios = []Scenario{
 	{
 		Name: "cluster-kills", Says: "kill -9 of nodes and of the sweeper on a Redis Cluster: no job is lost, and the jobs soon run on other nodes",
@@ -66,12 +68,13 @@ var othersGoOn = limits(
 	history.Bar{Measure: "other_shards_pause_ms", Most: 5000, Why: "their masters answered"},
 )
 
-// sharded gives each of three masters a queue. Calls that wait for one of them do not hold up
-// the producers.
+// sharded gives each of the three masters a queue. It allows many calls at a time, so that calls that wait for one
+// master do not hold up the producers.
 func sharded(s *history.Settings) {
 	s.Queues, s.Workers, s.Work.InFlight = []string{"a", "b", "c"}, 20, 1000
 	handlers(20*ms, sec)(s)
 }
 
-// confirmed lets each enqueue wait for a replica. Handlers and the command line enqueue nothing.
+// confirmed lets each enqueue wait for a replica. Handlers and the command line enqueue nothing, because their
+// calls would not wait.
 func confirmed(s *history.Settings) { s.Work.WaitReplicas, s.Work.CLI, s.Work.Parents = 1, 0, 0 }

@@ -7,7 +7,13 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 )
 
-// step is a fault, with about the time until the reserve is whole again.
+// A machine can be sick without being dead: its disk is slow or full, its Redis is starved of CPU, or a power cut
+// has damaged its files. The Sentinels may not notice that, so the keeper must heal or replace the machine. These
+// scenarios make one of three machines sick at a time. One scenario tests the opposite: healthy machines that only
+// look sick must be left alone.
+
+// step is a fault, with an estimate of the time until the cluster is ready for another failover. The next step
+// begins after that time.
 type step struct {
 	history.Fault
 	takes time.Duration
@@ -32,7 +38,7 @@ func (s step) late() step {
 
 var (
 	slowDisk = onMaster("slow-disk", 30*sec).by(150 * ms)
-	// These still answer the Sentinels in time, so only the keeper can replace them.
+	// These masters still answer the Sentinels in time, so only the keeper can replace them.
 	slowMasters    = []step{slowDisk, onMaster("starve", 32*sec).by(150 * ms)}
 	oneSickMachine = []step{
 		slowDisk, onMaster("starve", 32*sec),
@@ -43,7 +49,7 @@ var (
 		onReplica("clock", 12*sec).lasting(5 * sec), onMaster("blind", 18*sec).lasting(sec), onMaster("full-failover", 30*sec), onReplica("rights", 12*sec),
 		onMaster("damage", 15*sec), onReplica("damage", 10*sec), tiltAtFailover,
 	}
-	// In a power cut, all three machines stop.
+	// sicknesses adds the power cuts, in which all three machines stop.
 	sicknesses = append(slices.Clone(oneSickMachine),
 		onMaster("power-cut", 20*sec), onMaster("power-cut", 20*sec).late(), onReplica("power-cut", 15*sec),
 		onMaster("power-empty", 20*sec), onMaster("power-nulls", 20*sec), onMaster("power-padded", 15*sec), onReplica("power-nulls", 15*sec),
@@ -56,10 +62,12 @@ var (
 	// A Sentinel enters its TILT mode after a pause of 2 s.
 	tiltAtFailover = onMaster("tilt", 20*sec).lasting(2500 * ms)
 
+	// twins are the faults that look like a sickness, but are harmless.
 	twins = []string{"scripts", "rewrites", "slow-disks", "bursts", "backups", "busy-core", "keeper-kills"}
 )
 
-// sickScenarios have the promises of docs/troubleshoot/sick-machines.md. The short ones find planted bugs.
+// sickScenarios test the promises of docs/troubleshoot/sick-machines.md. The self-test uses the short ones to find
+// planted bugs.
 var sickScenarios = []Scenario{
 	onSickMachines("machine-sickness", "one of three machines after the other falls sick, also in a power cut: nothing confirmed is undone, work goes on by itself, and the status names the cause",
 		shuffled, sicknesses...),

@@ -8,6 +8,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/lab/machines"
 )
 
+// A leak shows only after a long time. A soak therefore runs all features together for an hour, with faults, and
+// the judge checks that nothing keeps growing. The extra work and the measurements are in the package chaos/soak.
+// There are two soaks: one on a single Redis, and one on three machines.
+
 var soak = Scenario{
 	Name: "soak", Says: "all features run under ever new names, while nodes are killed and restarted and an operator acts: no job is lost, and nothing keeps growing in Redis or in a node",
 	Settings: cluster(4, 0, time.Hour, soaking, unique, schedules(2), func(s *history.Settings) { s.Work.Grouped, s.Work.GroupedQueue = 300, s.Queues[0] }),
@@ -16,7 +20,8 @@ var soak = Scenario{
 	needs: needs{"kills mid-job": 1, evidence.RepairedJobs: 3},
 }
 
-// machineSoak has no judged flows, since they would be kept to the end. Its rounds have flows.
+// machineSoak returns the soak on three machines. Its load has no flows for the judge, because those would stay in
+// Redis until the end. The rounds of the package soak do run flows.
 func machineSoak() Scenario {
 	s := onMachines("machine-soak", "the soak on three machines with delays and backups, which die and fall sick in turn: nothing confirmed is undone, no healthy job dies or is held up, and nothing keeps growing", time.Hour, nil)
 	soaking(&s.Settings)
@@ -30,7 +35,8 @@ func machineSoak() Scenario {
 // soaking adds the work of package soak, jobs with output, and a handler of many jobs.
 func soaking(s *history.Settings) { s.Soak, s.Work.Written, s.Work.CallSize = true, true, 5 }
 
-// soakPlan needs each feature in three of four minutes. A fault can take a whole one.
+// soakPlan plans the faults, and requires that each feature was at work in three of every four minutes. It cannot
+// require all minutes, because a fault can last a whole one.
 func soakPlan(faults func(*planner), more ...string) func(*planner) {
 	return func(p *planner) {
 		for _, name := range append(more, evidence.MinutesWithOutput, evidence.MinutesWithCalls, evidence.MinutesWithLines, evidence.MinutesWithMoves) {

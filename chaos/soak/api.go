@@ -13,6 +13,10 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 )
 
+// The soak does most of its work through the HTTP API, as an application would. It runs while Redis fails over,
+// when a node may answer with 503 or 504 for a while. This small client repeats such requests, so that the rest of
+// the soak can treat an error as a real failure.
+
 // API is the HTTP API of one node.
 type API struct{ URL, Token string }
 
@@ -49,16 +53,18 @@ func (a API) read(ctx context.Context, request, body string) ([]byte, error) {
 	return text, err
 }
 
-// client uses no proxy and keeps no connection, so that the node's open files are its own.
+// client uses no proxy and keeps no idle connection, because such connections would count among the node's open
+// files, which the soak measures.
 var client = &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 
-// isAway reports an answer of a node whose Redis is slow or in a failover.
+// isAway reports whether err is the answer of a node whose Redis is slow or in a failover.
 func isAway(err error) bool {
 	return hasStatus(err, http.StatusServiceUnavailable) || hasStatus(err, http.StatusGatewayTimeout)
 }
 
-// call decodes the answer into v, unless v is nil. It repeats the request while Redis is away. If the
-// repeat of a change is refused, the first try has made that change.
+// call sends a request and decodes the answer into v, unless v is nil. It repeats the request each second while
+// Redis is away. If a repeated change gets 409 or 404, call assumes that an earlier try has made the change, and
+// succeeds.
 func (a API) call(ctx context.Context, request, body string, v any) error {
 	text, err := a.read(ctx, request, body)
 	for isAway(err) && history.Sleep(ctx, time.Second) == nil {

@@ -18,9 +18,15 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// A soak also runs the agent ("kelpie cron") with a crontab of three entries, called "lines" here, that fire each
+// minute. Each tick must start its command once, although the nodes that the agent calls are killed meanwhile. The
+// commands record their own starts in a file. At the end these starts are joined with the state of each tick's job,
+// for the judge.
+
 const agentHost = "soak"
 
-// Each line first records the name of its schedule, its tick and the time. Faults hit the long one while it prints.
+// Each entry first records the name of its schedule, its tick and the time. The long entry then prints for 20 s, so
+// that faults hit it while it runs.
 const crontab = `MAILTO=""
 # kelpie: name=short
 * * * * * echo short.soak $KELPIE_JOB_DUE_AT $(date +\%s) >>"$STARTS"
@@ -40,7 +46,7 @@ const (
 // lines follows the ticks of the crontab.
 type lines struct {
 	*Soak
-	states map[lineTick]queue.State // has each tick that is due, also one without a job
+	states map[lineTick]queue.State // contains each tick that is due, even if it has no job
 	next   time.Time                // the first tick that states lacks; zero until the agent has set the schedules
 }
 
@@ -49,7 +55,8 @@ type lineTick struct {
 	unix     int64
 }
 
-// runLines runs "kelpie cron" until starting has ended, and the last ticks too. It records what became of each tick.
+// runLines runs "kelpie cron" until the context starting has ended, and the jobs of the last ticks have ended too.
+// It records what became of each tick.
 func (s *Soak) runLines(ctx, starting context.Context) error {
 	folder, err := os.MkdirTemp("", "kelpie-soak-") // the agent refuses a folder that others can change
 	if err != nil {
@@ -84,7 +91,8 @@ func (s *Soak) runLines(ctx, starting context.Context) error {
 	return errors.Join(l.write(), l.cleanUp(ctx))
 }
 
-// startAgent gives the agent only the nodes that faults hit, since it stays with a node until that fails.
+// startAgent starts the agent. It gives the agent only the nodes that faults hit, because an agent stays with one
+// node until that node fails, and would otherwise settle on the safe node.
 func (s *Soak) startAgent(path string) (*process.Child, error) {
 	var urls []string
 	for _, node := range s.Nodes {
@@ -109,7 +117,7 @@ func (l *lines) addDueTicks() {
 	}
 }
 
-// look reads the states of the last runs. It leaves them to the next look if Redis is away.
+// look reads the states of the latest runs of each schedule. If Redis is away, it leaves them to the next call.
 func (l *lines) look(ctx context.Context) {
 	for _, name := range lineSchedules {
 		info, err := l.Space.Schedule(ctx, name)
@@ -133,7 +141,7 @@ func (l *lines) haveEnded() bool {
 	return len(l.states) > 0 && !slices.ContainsFunc(slices.Collect(maps.Values(l.states)), isOpen)
 }
 
-// write joins the states with the records of the commands.
+// write records each tick for the judge, with the state of its job and the starts that its command has noted.
 func (l *lines) write() error {
 	offset := history.Now() - time.Now().UnixMicro()
 	at := func(unix int64) int64 { return time.Unix(unix, 0).UnixMicro() + offset }

@@ -9,11 +9,13 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Some healthy jobs are enqueued with a mistake, and an operator repairs them. They complete only if the edit stays.
+// Every seventh healthy job of the queue with troubles (see troubles.go) is enqueued with a kind that no worker
+// serves. Some of these also get a wrong payload or a wrong queue. The soak then repairs each one with an edit, as
+// an operator would. Such a job can complete only if its edit survives all faults.
 const (
 	misspeltQueue = "soak-trubles"
 	unservedKind  = "renamed"
-	mistakeEvery  = 7 // healthy jobs
+	mistakeEvery  = 7 // one in so many healthy jobs
 )
 
 // makeMistake spoils the n-th healthy job, and returns the edit that repairs it. It returns nil for most jobs.
@@ -50,7 +52,8 @@ func (t *troubles) repair(ctx context.Context, r queue.Request, e queue.Edit) {
 	}
 }
 
-// removeLeftOver empties a queue whose jobs were moved. It may only have jobs whose enqueue was not confirmed.
+// removeLeftOver empties a queue whose jobs were all moved away. Only jobs whose enqueue was not confirmed may be
+// left in it, and any other job is reported as a harm.
 func (t *troubles) removeLeftOver(ctx context.Context, name string) error {
 	for p, err := range t.Space.RemoveAll(ctx, name, queue.Unfinished, queue.Filter{}, false) {
 		if err != nil && !errors.Is(err, queue.ErrNoQueue) {

@@ -9,15 +9,18 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// A producer still uses a queue's former name, and an operator moves all of that queue again and again. Its
-// jobs are healthy jobs of the queue with troubles.
+// The soak imitates a queue that was renamed while a producer still uses the former name. Every 5 s that producer
+// enqueues 10 jobs, and an operator moves them all into the queue with troubles (see troubles.go). There they count
+// as healthy jobs, so each must complete exactly once.
 const (
 	formerQueue = "soak-former"
 	moveEvery   = 5 * time.Second
 	jobsPerMove = 10
 )
 
-// moveQueue catches up after a fault, so that Redis always has about as many ids and receipts of moved jobs.
+// moveQueue fills and moves the former queue until the context starting ends. After a fault it makes up for the
+// moves that it missed. So Redis always holds about the same number of ids and receipts of moved jobs, and no
+// change in that number looks like growth.
 func (t *troubles) moveQueue(ctx, starting context.Context) {
 	due := time.Now()
 	for n := 0; ctx.Err() == nil && history.Sleep(starting, time.Until(due)) == nil; n++ {
@@ -43,7 +46,7 @@ func (t *troubles) moveQueue(ctx, starting context.Context) {
 	}
 }
 
-// fillFormerQueue returns the ids of the accepted jobs.
+// fillFormerQueue enqueues the jobs of the n-th move, and returns the ids of those that were accepted.
 func (t *troubles) fillFormerQueue(ctx context.Context, n int) (ids []string) {
 	all := make([]queue.Request, jobsPerMove)
 	for i := range all {
@@ -69,7 +72,8 @@ func (t *troubles) moveAll(ctx context.Context) error {
 	return nil
 }
 
-// followMoved asks for a job as the producer would, in the former queue.
+// followMoved asks for a moved job in the former queue, as its producer would. The API must find the job in its new
+// queue.
 func (t *troubles) followMoved(ctx context.Context, id string) {
 	var found struct{ Queue string }
 	err := t.API.call(ctx, "GET /v1/queues/"+formerQueue+"/jobs/"+id, "", &found)

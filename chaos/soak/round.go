@@ -15,7 +15,13 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// In requests and bodies, # stands for the number of the round. A payload tells the worker what to do.
+// Kelpie keeps something for each queue, kind, group, key and schedule that it has seen, and would leak if it never
+// forgot them. So every 4 s a round uses all these features through the HTTP API, under names that contain the
+// round's number. It waits until its jobs have ended, and removes only what an operator would have to remove.
+// Anything else that stays behind adds up over the rounds, and shows in the readings of usage.go.
+
+// pulledJobs are the jobs for the round's pull worker, each with the state in which it must end. The payload tells
+// the worker what to do: see worker.go. In all requests and bodies, # stands for the number of the round.
 var pulledJobs = []struct {
 	fields string
 	ends   queue.State
@@ -32,12 +38,12 @@ var pulledJobs = []struct {
 	{`"payload":"die"`, queue.Dead},
 }
 
-// A queue remembers its last 1,000 kinds. With five new ones in each round, it has that many
-// before the warm-up ends.
+// A queue remembers its last 1,000 kinds. With five new kinds in each round, that list is full before the end of
+// the warm-up, the first part of a soak, in which the judge ignores growth.
 var kinds = []string{"kind-#", "kind-#b", "kind-#c", "kind-#d", "kind-#e"}
 
-// changedSchedules returns schedules that each sync changes. The audit log keeps its last 1,000
-// entries of syncs, and with these it has that many before the warm-up ends.
+// changedSchedules returns schedules that change with each round's sync of declared schedules. The audit log keeps
+// the last 1,000 entries of syncs, and these changes fill it before the warm-up ends.
 func changedSchedules() (list string) {
 	for i := range 4 {
 		list += fmt.Sprintf(`,{"name":"changed-%d","cron":"0 0 29 2 *","queue":%q,"kind":"program","payload":#,"retention":"1s"}`, i, NodeQueue)
@@ -50,7 +56,8 @@ const flowFile = `{"step":"first-#","kind":"kind-#","queue":"queue-#","batch":tr
 {"step":"first-#","payload":"ok"}
 {"step":"last-#","kind":"program","queue":"` + NodeQueue + `","payload":1,"inputs":["first-#"]}`
 
-// round is one use of all features. After an error, its calls do nothing.
+// round is one use of all features. After the first error its calls do nothing, so that the steps need no error
+// checks.
 type round struct {
 	*Soak
 	ctx    context.Context
@@ -64,7 +71,8 @@ type job struct {
 	waits bool // for a signal
 }
 
-// round does the n-th round. It gives up removing its queue when running ends.
+// round does the n-th round. A queue can be removed only 10 minutes after its jobs have ended, so the round gives
+// up on that if the context running ends first.
 func (s *Soak) round(ctx, running context.Context, n int) error {
 	limited, cancel := context.WithTimeout(ctx, roundTimeout)
 	defer cancel()
@@ -105,17 +113,19 @@ func (r *round) call(request, body string, v any) {
 
 func (r *round) do(request, body string) { r.call(request, body, nil) }
 
-// enqueue returns the path of the job.
+// enqueue enqueues a job with the given JSON fields, and returns its path in the API.
 func (r *round) enqueue(queueName, fields string) string {
 	var stored struct{ ID string }
-	if !strings.Contains(fields, `"id"`) && !strings.Contains(fields, `"unique"`) { // so that a repeat stores nothing
+	// The job needs an id or a key, so that a repeated request stores no second job.
+	if !strings.Contains(fields, `"id"`) && !strings.Contains(fields, `"unique"`) {
 		fields += fmt.Sprintf(`,"id":%q`, rand.Text())
 	}
 	r.call("POST /v1/queues/"+queueName+"/jobs", "{"+fields+"}", &stored)
 	return "/v1/queues/" + queueName + "/jobs/" + stored.ID
 }
 
-// fill enqueues the jobs of the round's worker, and acts on some.
+// fill enqueues the jobs for the round's worker, and returns those that must end. It also sets limits on a group,
+// and cancels, removes and reschedules one delayed job each.
 func (r *round) fill(queueName string) (jobs []job) {
 	const kind = `"kind":"kind-#",`
 	for i, j := range pulledJobs {
@@ -141,8 +151,9 @@ func (r *round) fillNodes() []job {
 	return []job{{path: webhook, ends: queue.Completed}}
 }
 
-// await waits for the end of a job or a flow. A job that has completed may be gone. It signals
-// one that waits, and retries and then removes one that is dead.
+// await waits for the end of a job or a flow. A job that is gone counts as completed if it was meant to complete.
+// If the job waits for a signal, await sends it. If the job is meant to die, await retries it once and then removes
+// it.
 func (r *round) await(j job) {
 	if j.waits {
 		r.do("POST "+j.path+"/signals/go-#", "")
@@ -178,7 +189,7 @@ func (r *round) awaitLastTicks() {
 	}
 }
 
-// look reads what an operator reads.
+// look reads the lists and pages that an operator reads, and listens to the stream of events for a second.
 func (r *round) look() {
 	for _, path := range []string{
 		"/v1/queues?sort=trouble", "/v1/queues/queue-#/groups", "/v1/queues/queue-#/history", "/v1/jobs?state=delayed&meta=key-#%3D#",
@@ -193,7 +204,7 @@ func (r *round) look() {
 	}
 }
 
-// cleanUp removes what stays until an operator removes it.
+// cleanUp removes what stays until an operator removes it: the settings of a group, and the round's queue.
 func (r *round) cleanUp(running context.Context) {
 	r.do("PATCH /v1/queues/"+pullQueue+"/groups/group-#", `{"reset":true}`)
 	wait := idsStay

@@ -1,9 +1,12 @@
-// Package soak adds four things to a chaos run: work that uses all features under ever new names,
-// a queue in which troubles meet, an agent with a crontab, and readings of what Redis and one node
-// hold meanwhile. The judge looks for growth in them.
+// Package soak looks for leaks and for harm that shows only in a long chaos run. It adds four things to the run:
 //
-// The work comes in rounds. A round cleans up as an operator would: it removes its queue, its
-// schedule and its dead jobs. Kelpie must forget all the rest by itself.
+//   - rounds of work that use all features under ever new names (round.go)
+//   - a queue in which several troubles meet, and whose healthy jobs must still complete (troubles.go)
+//   - an agent with a crontab (lines.go)
+//   - readings of what Redis and one node hold, in which the judge looks for growth (usage.go)
+//
+// A round cleans up as an operator would: it removes its queue, its schedule and its dead jobs. Kelpie must forget
+// all the rest by itself.
 package soak
 
 import (
@@ -35,13 +38,13 @@ const (
 const (
 	roundEvery   = 4 * time.Second
 	roundTimeout = 3 * time.Minute
-	idsStay      = 10 * time.Minute // until then, the ids of ended jobs keep a queue from being removed
+	idsStay      = 10 * time.Minute // for this long, the ids of ended jobs keep a queue from being removed
 	readEvery    = 10 * time.Second
 )
 
 var table = outbox.Table{Dialect: outbox.SQLite}
 
-// Soak has the outbox and the receiver of webhooks. Set its fields before Run.
+// Soak is the extra work of one run. It owns an outbox and a receiver of webhooks. Set its fields before Run.
 type Soak struct {
 	API    API   // of the node that no fault hits
 	Nodes  []API // of all nodes; default: only that one
@@ -53,7 +56,7 @@ type Soak struct {
 	Group  *process.Group // runs the agent; nil: there is none
 	Kelpie string         // path of the binary under test
 
-	ReadDisks func(amounts map[string]float64) // adds those of three machines to a reading; may be nil
+	ReadDisks func(amounts map[string]float64) // adds the figures of the three machines' disks to a reading; may be nil
 
 	dir      string
 	db       *rows.Outbox
@@ -84,7 +87,8 @@ func (s *Soak) NodeArgs() []string {
 	return []string{"--outbox", s.db.URL, "--command", "program=cat", "--webhook-allow", host + "/32"}
 }
 
-// Run starts rounds for so long, and waits for the last one. A round that fails or stalls ends it.
+// Run starts rounds for the given duration, and waits for the last one. The troubles, the agent and the readings
+// run beside them. If any of these fails, or a round stalls, Run ends with that error.
 func (s *Soak) Run(ctx context.Context, duration time.Duration) error {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)

@@ -11,11 +11,16 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 )
 
+// Three pull workers serve the queue with troubles (see troubles.go). One of them is sick, and fails or crashes on
+// every job. The other two do what a job's payload says. Unlike the worker of a round, they call all nodes,
+// including those that faults hit, and change to the next node when one fails. They also note what only a worker
+// can see: a late start, a second completion, or a confirmed save that was undone.
+
 const (
-	longItems   = 20 // of a second each
-	itemsToMove = 8  // after so many, a long job moves
-	nodeSilence = 4 * time.Second
-	nodeAvoided = 20 * time.Second
+	longItems   = 20               // the items of a long job, of a second each
+	itemsToMove = 8                // after so many items a long job yields, and resumes on any worker
+	nodeSilence = 4 * time.Second  // the timeout of a call
+	nodeAvoided = 20 * time.Second // how long a node that has failed is tried last
 )
 
 const completed = `"completed"`
@@ -80,7 +85,8 @@ func (w *troubledWorker) work(ctx context.Context) {
 	}
 }
 
-// run returns the outcome. The sick worker fails for a minute, and then crashes for one.
+// run runs a job, and returns its outcome as a piece of JSON. The sick worker fails in even minutes, and reports a
+// crash in odd minutes.
 func (w *troubledWorker) run(ctx context.Context, j troubledJob) string {
 	switch {
 	case w.name == sickWorker && time.Now().Minute()%2 == 0:
@@ -96,7 +102,8 @@ func (w *troubledWorker) run(ctx context.Context, j troubledJob) string {
 	return completed
 }
 
-// runLong goes on from the saved item, which must not be older than a confirmed save.
+// runLong continues a long job from its saved item. It reports a harm if that item is older than a save that was
+// confirmed.
 func (w *troubledWorker) runLong(ctx context.Context, j troubledJob) string {
 	const moved = `"released"`
 	known, confirmed := &healthyJob{}, 0

@@ -15,8 +15,11 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// In one queue several troubles meet for the whole soak: one of three workers is sick, one tenant's
-// jobs fail everywhere, and a kind without a worker piles up. Short and long healthy jobs run among them.
+// Kelpie's protections, such as circuit breakers, could harm healthy jobs when several problems meet. So one queue
+// has three troubles for the whole soak: one of its three workers is sick, one tenant's jobs fail everywhere, and
+// jobs of a kind without a worker pile up. Short and long healthy jobs run among them, and each must complete once
+// and start in time. Anything else is recorded as a "harm", which fails the run.
+
 const (
 	troubledQueue = "soak-troubles"
 	troubledKind  = "order"
@@ -25,14 +28,14 @@ const (
 	sickError     = "no space left on device"
 
 	troubleEvery = 250 * time.Millisecond
-	largestPile  = 5000 // it is reached within the warm-up
+	largestPile  = 5000 // jobs without a worker; reached before the judge begins to look for growth
 	lastJobsEnd  = 3 * time.Minute
 )
 
 // The payloads say what a healthy worker does.
 const shortJob, longJob, badJob = `"short"`, `"long"`, `"bad"`
 
-// troubles follows the healthy jobs of that queue.
+// troubles tracks the healthy jobs of the queue with troubles, and collects the result for the judge.
 type troubles struct {
 	*Soak
 	mu        sync.Mutex
@@ -42,12 +45,13 @@ type troubles struct {
 }
 
 type healthyJob struct {
-	acceptedAt int64 // T of its enqueue, or of its repair or move; 0 until then
+	acceptedAt int64 // when it was enqueued, repaired or moved (history.Now); 0 until then
 	hasStarted bool
 	saved      int // the last item whose save was confirmed
 }
 
-// runTroubles enqueues until starting ends, waits for the healthy jobs, and removes the others.
+// runTroubles enqueues jobs until the context starting ends. Then it waits for the healthy jobs, and removes all
+// others.
 func (s *Soak) runTroubles(ctx, starting context.Context) (*evidence.Troubles, error) {
 	t := &troubles{Soak: s, open: map[string]*healthyJob{}, completed: map[string]bool{}}
 	if err := s.API.call(ctx, "PATCH /v1/queues/"+troubledQueue, `{"create":true,"dead_limit":10}`, nil); err != nil {
@@ -108,7 +112,8 @@ func (t *troubles) openIDs() (ids []string) {
 	return ids
 }
 
-// produce enqueues one healthy job, and the others that are due with it.
+// produce enqueues the n-th healthy job. The same call adds a failing job every fourth time, and five jobs without
+// a worker until the pile is complete.
 func (t *troubles) produce(ctx context.Context, n int) {
 	request := func(kind, group, payload string) queue.Request {
 		return queue.Request{Kind: kind, Payload: []byte(payload), JobOptions: queue.JobOptions{Queue: troubledQueue, Group: group}}
@@ -138,7 +143,8 @@ func (t *troubles) produce(ctx context.Context, n int) {
 	t.locked(func() { j.acceptedAt = history.Now() })
 }
 
-// look reads how the healthy jobs have ended, and who is blamed. It leaves the rest to the next look if Redis is away.
+// look reads how the healthy jobs have ended, and which workers the circuit breakers name as failing. Only the sick
+// worker may be named. If Redis is away, the rest is left to the next call.
 func (t *troubles) look(ctx context.Context) {
 	for _, id := range t.openIDs() {
 		switch r, err := t.Space.Job(ctx, troubledQueue, id); {
@@ -170,7 +176,7 @@ func (t *troubles) look(ctx context.Context) {
 	}
 }
 
-// noteCompletion finds a job that was doubled.
+// noteCompletion records an accepted completion, and reports a harm if the job has completed before.
 func (t *troubles) noteCompletion(id string) {
 	var isSecond bool
 	t.locked(func() { isSecond, t.completed[id] = t.completed[id], true })
@@ -179,8 +185,8 @@ func (t *troubles) noteCompletion(id string) {
 	}
 }
 
-// noteStart records how long a healthy job has waited for its first start. It leaves out one that
-// was held by a lease whose answer got lost.
+// noteStart records how long a healthy job has waited for its first start, if that was a second or more. It leaves
+// out a job with a stalled attempt, because that job was held by a lease whose answer got lost.
 func (t *troubles) noteStart(ctx context.Context, id string) {
 	wait := [2]int64{0, history.Now()}
 	t.locked(func() {

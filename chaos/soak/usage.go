@@ -17,8 +17,12 @@ import (
 	"github.com/kelpiehq/kelpie/internal/lab/machines"
 )
 
-// ofNode maps metrics of the node to the names in a reading. The goal of the next garbage
-// collection follows the live heap, without the saw of the heap in use.
+// To find a leak, the judge needs to know how much Redis and a node hold over time. Every 10 s the soak reads the
+// metrics of the node that no fault hits, and measures the keys in Redis. It adds up keys of the same sort, so that
+// a failure can name the key that grows. Keys that are meant to grow, such as the logs for the judge, are left out.
+
+// ofNode maps metrics of the node to the names in a reading. For the heap it takes the goal of the next garbage
+// collection. That follows the live heap, while the heap in use rises and falls with each collection.
 var ofNode = map[string]string{
 	"go_memstats_next_gc_bytes": history.NodeHeap, "process_resident_memory_bytes": history.NodeMemory,
 	"go_goroutines": history.NodeGoroutines, "process_open_fds": history.NodeFiles,
@@ -31,8 +35,8 @@ var variable = regexp.MustCompile(`[0-9a-f]{16,}|\d+`)
 // queue, and the failures and longest runs of its kinds.
 var ofPastRound = regexp.MustCompile(`^\{queue-N\}|:(rows|longest):kind-N`)
 
-// record writes readings until ctx ends. It leaves out one that fails: the judge counts them. Then it
-// repeats the last one with the result of the troubles.
+// record writes readings until ctx ends. It skips a reading that fails, and the judge checks that enough are left.
+// At the end it writes the last reading again, together with the result of the troubles.
 func (s *Soak) record(ctx context.Context, result <-chan *evidence.Troubles) error {
 	w, err := history.Append(filepath.Join(s.dir, history.UsageFile))
 	if err != nil {
@@ -73,8 +77,9 @@ func (s *Soak) readNode(ctx context.Context, u history.Usage) error {
 	return err
 }
 
-// readConnections counts the node's connections to the master apart from its other files. Each stall of
-// Redis fills their pools, which would hide a leak, or look like one. The node needs an address of its own.
+// readConnections counts the node's connections to the master separately from its other open files. Each stall of
+// Redis fills the pools of connections, which could hide a leak or look like one. The connections are recognized by
+// the node's own IP address, so this works only on three machines.
 func (s *Soak) readConnections(ctx context.Context, u history.Usage) error {
 	if !s.hasMachines() {
 		return nil

@@ -6,6 +6,10 @@ import (
 	"strings"
 )
 
+// Each round has a pull worker with a new name, so that whatever Kelpie keeps for each worker adds up if it is
+// never forgotten. A job's payload names the feature that the worker uses for it: to fail once, die, hold its
+// group, let its lease expire, or write output, save and wait for a signal.
+
 type leased struct {
 	Lease, Payload string
 	Attempt        int
@@ -26,12 +30,13 @@ func (r *round) work(stop <-chan struct{}) error {
 		}
 		r.call("POST /v1/lease", `{"queues":["queue-#","`+pullQueue+`"],"kinds":["`+strings.Join(kinds, `","`)+`"],"worker":"worker-#","max":5,"wait":"1s","lease":"3s","durable":true}`, &jobs)
 		for _, j := range jobs {
-			if j.Payload == "vanish" && !vanished[j.Queue] { // its lease runs out
+			if j.Payload == "vanish" && !vanished[j.Queue] { // drop the job once, so that its lease expires
 				vanished[j.Queue] = true
 				continue
 			}
 			r.run(j.leased)
-			if hasStatus(r.err, http.StatusConflict) { // on a busy machine, the lease has run out
+			// On a busy machine the lease may have expired, which is no failure.
+			if hasStatus(r.err, http.StatusConflict) {
 				r.err = nil
 			}
 		}
