@@ -163,8 +163,12 @@ func duplicates(d *Document) page.Section {
 		}
 		t.Rows = append(t.Rows, []string{page.Clean(dup.Queue+"/"+dup.ID, maxText), page.Clean(cmp.Or(dup.Cause, "none found"), maxText), fmt.Sprint(dup.Fault), page.Clean(strings.Join(runs, "; "), maxText)})
 	}
-	text := fmt.Sprintf("%s jobs ran more than once for the same attempt, or twice at the same time.", page.Count(len(d.Duplicates)))
-	return page.Section{Title: "Duplicates", Text: text + first(len(d.Duplicates)), Tables: []page.Table{t}}
+	count := len(d.Duplicates)
+	if count == check.MostDuplicates { // the judge may have cut the list, but its measure counts all jobs
+		count = max(count, int(d.Measures[check.MeasureDuplicates]))
+	}
+	text := fmt.Sprintf("%s jobs ran more than once for the same attempt, or twice at the same time.", page.Count(count))
+	return page.Section{Title: "Duplicates", Text: text + first(count), Tables: []page.Table{t}}
 }
 
 func faultList(d *Document) page.Section {

@@ -187,6 +187,19 @@ func TestALongRunMakesAShortPage(t *testing.T) {
 	}
 }
 
+func TestThePageCountsDuplicatesThatTheVerdictDoesNotList(t *testing.T) {
+	t.Parallel()
+	h, v := aRun(60, 1234)
+	v.Duplicates = make([]check.Duplicate, check.MostDuplicates)
+	v.Measures[check.MeasureDuplicates] = 2500
+	_, _, text := written(t, h, v)
+	for _, want := range []string{"2,500 jobs ran more than once", "The first 200 of 2,500"} {
+		if !strings.Contains(text, want) {
+			t.Errorf("the page lacks %q", want)
+		}
+	}
+}
+
 func TestRatesCountEachEventOnce(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
