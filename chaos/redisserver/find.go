@@ -72,7 +72,11 @@ func Check(ctx context.Context, program string, oldest Version) error {
 		return fmt.Errorf("%s: %w", program, err)
 	}
 	if slices.Compare(version[:], oldest[:]) < 0 {
-		return fmt.Errorf("%s is %s, %s is needed", program, version, Recommended)
+		needed := Recommended // whoever must install a newer server should not choose an older one than this
+		if slices.Compare(oldest[:], needed[:]) > 0 {
+			needed = oldest
+		}
+		return fmt.Errorf("%s is %s, %s is needed", program, version, needed)
 	}
 	return nil
 }

@@ -68,6 +68,15 @@ func TestWithoutAServerTheErrorSaysWhatIsNeeded(t *testing.T) {
 	}
 }
 
+func TestTheErrorOfCheckNamesAVersionThatWouldPass(t *testing.T) {
+	dir := t.TempDir()
+	fakeServer(t, dir, "redis-server", "Redis server v=6.2.14 sha=0")
+	err := Check(t.Context(), filepath.Join(dir, "redis-server"), Version{7, 0, 0})
+	if want := "is 6.2.14, 7.0.0 is needed"; err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("Check = %v, want %q", err, want)
+	}
+}
+
 func TestVersions(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
