@@ -47,8 +47,8 @@ func (r *round) recovery(ctx context.Context, sweeper bool) (_ outcome, err erro
 	} else {
 		first := s
 		first.Name, first.Queues, nodes = "keeper", []string{"other"}, 3
-		w, err := startWorkers(ctx, first, newLedger(0).handle, nil, r.fail)
-		if err != nil {
+		var w *local
+		if w, err = startWorkers(ctx, first, newLedger(0).handle, nil, r.fail); err != nil {
 			return o, err
 		}
 		defer func() { err = errors.Join(err, w.stop()) }()
@@ -118,13 +118,13 @@ func idle(ctx context.Context, r *round) (found []outcome, err error) {
 	var before demand
 	for i, one := range []struct{ name, label string }{{"sweeper", "an idle node, the sweeper"}, {"node", "an idle node, one more"}} {
 		s.Name = one.name
-		w, err := startWorkers(ctx, s, newLedger(0).handle, nil, r.fail)
-		if err != nil {
+		var w *local
+		if w, err = startWorkers(ctx, s, newLedger(0).handle, nil, r.fail); err != nil {
 			return nil, err
 		}
 		defer func() { err = errors.Join(err, w.stop()) }()
-		now, err := r.demand(ctx, i+1)
-		if err != nil {
+		var now demand
+		if now, err = r.demand(ctx, i+1); err != nil {
 			return nil, err
 		}
 		if r.o.Queues > 1 {
