@@ -229,13 +229,18 @@ func JoinWords(words []string, conjunction string) string {
 
 func Capitalize(s string) string { return strings.ToUpper(s[:1]) + s[1:] }
 
-// Clip cuts a text after 120 bytes, so that a huge value does not flood an error message.
+// Clip cuts a text after at most 120 bytes, so that a huge value does not flood an error message. It cuts between
+// two characters.
 func Clip(s string) string {
 	const most = 120
-	if len(s) > most {
-		return s[:most] + "..."
+	if len(s) <= most {
+		return s
 	}
-	return s
+	end := most
+	for end > most-utf8.UTFMax+1 && !utf8.RuneStart(s[end]) {
+		end--
+	}
+	return s[:end] + "..."
 }
 
 // ShellQuote quotes a text for a shell if it is necessary.

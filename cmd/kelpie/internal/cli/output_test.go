@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"strings"
 	"testing"
 	"time"
 )
@@ -18,6 +19,23 @@ func TestRoughDuration(t *testing.T) {
 	} {
 		if got := RoughDuration(d); got != want {
 			t.Errorf("%v: got %q, want %q", d, got, want)
+		}
+	}
+}
+
+func TestClipCutsBetweenCharacters(t *testing.T) {
+	t.Parallel()
+	x := func(n int) string { return strings.Repeat("x", n) }
+	for text, want := range map[string]string{
+		x(120):                      x(120),
+		x(121):                      x(120) + "...",
+		x(118) + "äx":               x(118) + "ä...",
+		x(119) + "ä":                x(119) + "...",
+		x(117) + "🐑":                x(117) + "...",
+		strings.Repeat("\x80", 200): strings.Repeat("\x80", 117) + "...", // not UTF-8
+	} {
+		if got := Clip(text); got != want {
+			t.Errorf("Clip(%q) = %q, want %q", text, got, want)
 		}
 	}
 }
