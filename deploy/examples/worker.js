@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-// A Kelpie worker for Node 18 or newer. It runs one job at a time, and finishes it after SIGTERM. See docs/reference/workers.md.
+// A Kelpie worker for Node.js 26 or newer. It runs one job at a time, and finishes it after SIGTERM. See docs/reference/workers.md.
 //   KELPIE_API=https://a:9746,https://b:9746 KELPIE_TOKEN=klp_... node worker.js
 const { inspect } = require("node:util");
 const { hostname } = require("node:os");
