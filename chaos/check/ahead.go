@@ -10,7 +10,7 @@ import (
 
 // A pull worker may prefetch jobs: it gets more jobs than it has free slots, and holds the extra jobs "ahead" until
 // a slot is free. Such a job counts as active although it has not started, so Kelpie must never prefetch a job that
-// this could harm, such as a job with only one attempt left. The rule Ahead checks each job that a worker's ledger
+// this could harm, such as a job with only one attempt left. The rule "ahead" checks each job that a worker's ledger
 // records as prefetched, and that no job both ran and was given back. takenahead.go does the first check for nodes.
 
 // heldJob is a prefetched job that waited in a pull worker for a free slot.
@@ -40,18 +40,18 @@ func (j *judge) checkAhead() {
 			j.checkGivenBack(a, m.Worker)
 		}
 	}
-	j.events[HeldAhead] = len(held)
+	j.events[heldAhead] = len(held)
 	j.checkHeld(held)
 	j.countFaultsAhead(held)
 }
 
 func (j *judge) checkGivenBack(a *attempt, worker string) {
-	j.checked(Ahead, 1)
+	j.checked(ahead, 1)
 	if slices.ContainsFunc(j.runs.byJob[a.key], func(r *run) bool { return r.claim == a }) {
-		j.violated(Ahead, "%s gave %s with fence %d back, and also ran it", worker, a.key, a.fence)
+		j.violated(ahead, "%s gave %s with fence %d back, and also ran it", worker, a.key, a.fence)
 	}
 	if a.end != nil && a.end.pulled && a.end.verb == "L" {
-		j.events[GivenBack]++
+		j.events[givenBack]++
 	}
 }
 
@@ -74,7 +74,7 @@ func (j *judge) checkHeld(held map[*attempt]*heldJob) {
 				}
 			}
 			if before == 0 && limits[s.Queue]+rates[s.Queue] > 0 && holdsAt(held, s.Queue, j.at(s)) {
-				j.events[LimitsAhead]++
+				j.events[limitsAhead]++
 			}
 		}
 	}
@@ -82,7 +82,7 @@ func (j *judge) checkHeld(held map[*attempt]*heldJob) {
 
 // checkMayWait checks that a job was allowed to be prefetched. limited says that its queue had a limit or a rate.
 func (j *judge) checkMayWait(a *attempt, worker string, limited bool) {
-	j.checked(Ahead, 1)
+	j.checked(ahead, 1)
 	earlier := j.log.byJob[a.key][:slices.Index(j.log.byJob[a.key], a)]
 	why := ""
 	switch {
@@ -98,7 +98,7 @@ func (j *judge) checkMayWait(a *attempt, worker string, limited bool) {
 	default:
 		return
 	}
-	j.violated(Ahead, "%s got %s with fence %d ahead, but %s", worker, a.key, a.fence, why)
+	j.violated(ahead, "%s got %s with fence %d ahead, but %s", worker, a.key, a.fence, why)
 }
 
 // holdsAt reports whether a prefetched job of the queue was waiting in a worker at time t.
@@ -114,7 +114,7 @@ func holdsAt(held map[*attempt]*heldJob, queue string, t int64) bool {
 // countFaultsAhead counts, for Coverage, the kills, stops and freezes that hit a worker while it held prefetched
 // jobs.
 func (j *judge) countFaultsAhead(held map[*attempt]*heldJob) {
-	events := map[string]string{"KILL": KillsAhead, "TERM": StopsAhead, "STOP": FreezesAhead}
+	events := map[string]string{"KILL": killsAhead, "TERM": stopsAhead, "STOP": freezesAhead}
 	for _, b := range j.faults.all {
 		hit := b.hits[0]
 		for _, h := range held {

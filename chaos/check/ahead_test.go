@@ -49,20 +49,20 @@ func TestJobsHeldAheadAreJudged(t *testing.T) {
 		needs string // a coverage
 		want  string // in the reasons; "": PASS
 	}{
-		"a job is given back":        {returned, GivenBack, ""},
-		"no job comes ahead":         {func(*world) {}, HeldAhead, "are needed to prove anything"},
-		"it spends an attempt":       {func(w *world) { w.holdAhead("x"); w.giveBack("x", "R"); w.play("1s"); w.promote("x") }, HeldAhead, "has verb R"},
-		"it also runs":               {func(w *world) { w.holdAhead("x"); w.start("x"); w.giveBack("x", "L") }, HeldAhead, "and also ran it"},
-		"it has one attempt":         {func(w *world) { w.last().Moves[0].Max = 1; returned(w) }, HeldAhead, "only one attempt left"},
-		"it has a group":             {func(w *world) { w.h.Ops[0].Group = "g"; returned(w) }, HeldAhead, "has a group"},
-		"its queue has a limit":      {func(w *world) { limit(w, 5); returned(w) }, HeldAhead, "a limit or a rate"},
-		"its queue has a rate":       {func(w *world) { w.play("queue:10/1000/1,0,-"); returned(w) }, HeldAhead, "a limit or a rate"},
-		"the limit was removed":      {func(w *world) { limit(w, 5); limit(w, 0); returned(w) }, HeldAhead, ""},
-		"a limit comes after it":     {func(w *world) { w.holdAhead("x"); limit(w, 5); w.play("1ms"); w.giveBack("x", "L") }, LimitsAhead, ""},
-		"its worker is killed":       {killed, KillsAhead, ""},
-		"it comes ahead once more":   {func(w *world) { killed(w); returned(w) }, HeldAhead, "had seen a crash"},
-		"the kill comes too late":    {func(w *world) { returned(w); w.play("1ms"); w.signalWorker("kill", "KILL") }, KillsAhead, "are needed to prove anything"},
-		"a stopping worker keeps it": {func(w *world) { w.holdAhead("x"); w.signalWorker("term", "TERM"); w.expire("x") }, StopsAhead, "no fault had killed or stopped"},
+		"a job is given back":        {returned, givenBack, ""},
+		"no job comes ahead":         {func(*world) {}, heldAhead, "are needed to prove anything"},
+		"it spends an attempt":       {func(w *world) { w.holdAhead("x"); w.giveBack("x", "R"); w.play("1s"); w.promote("x") }, heldAhead, "has verb R"},
+		"it also runs":               {func(w *world) { w.holdAhead("x"); w.start("x"); w.giveBack("x", "L") }, heldAhead, "and also ran it"},
+		"it has one attempt":         {func(w *world) { w.last().Moves[0].Max = 1; returned(w) }, heldAhead, "only one attempt left"},
+		"it has a group":             {func(w *world) { w.h.Ops[0].Group = "g"; returned(w) }, heldAhead, "has a group"},
+		"its queue has a limit":      {func(w *world) { limit(w, 5); returned(w) }, heldAhead, "a limit or a rate"},
+		"its queue has a rate":       {func(w *world) { w.play("queue:10/1000/1,0,-"); returned(w) }, heldAhead, "a limit or a rate"},
+		"the limit was removed":      {func(w *world) { limit(w, 5); limit(w, 0); returned(w) }, heldAhead, ""},
+		"a limit comes after it":     {func(w *world) { w.holdAhead("x"); limit(w, 5); w.play("1ms"); w.giveBack("x", "L") }, limitsAhead, ""},
+		"its worker is killed":       {killed, killsAhead, ""},
+		"it comes ahead once more":   {func(w *world) { killed(w); returned(w) }, heldAhead, "had seen a crash"},
+		"the kill comes too late":    {func(w *world) { returned(w); w.play("1ms"); w.signalWorker("kill", "KILL") }, killsAhead, "are needed to prove anything"},
+		"a stopping worker keeps it": {func(w *world) { w.holdAhead("x"); w.signalWorker("term", "TERM"); w.expire("x") }, stopsAhead, "no fault had killed or stopped"},
 	} {
 		w := newWorld()
 		w.enqueue("x", 0)

@@ -78,7 +78,7 @@ func (j *judge) compareWithModel(name string, q history.QueueFinal, where map[st
 			j.violated(Phantom, "%s/%s is in %s, and the log has no such job", name, id, where[id])
 		}
 		if tries, kept := q.Tries[id]; kept && job.Place == where[id] && spentOf(tries) != job.Spent {
-			j.violated(Attempts, "%s/%s has %d attempts spent, by the log %d", name, id, spentOf(tries), job.Spent)
+			j.violated(attempts, "%s/%s has %d attempts spent, by the log %d", name, id, spentOf(tries), job.Spent)
 		}
 	}
 	for id, job := range model.Jobs() {
@@ -102,7 +102,7 @@ func spentOf(tries string) int {
 func (j *judge) checkCounters() {
 	f := j.h.Final
 	if f == nil || !f.Settled {
-		j.undecided(Counters, "the counters were never read after all jobs had ended")
+		j.undecided(counters, "the counters were never read after all jobs had ended")
 		return
 	}
 	for _, name := range slices.Sorted(maps.Keys(f.Queues)) {
@@ -116,9 +116,9 @@ func (j *judge) checkCounters() {
 			if !kept && want[counter] == 0 {
 				continue
 			}
-			j.checked(Counters, 1)
+			j.checked(counters, 1)
 			if have != want[counter] {
-				j.violated(Counters, "queue %s counts %d %s, its log %d", name, have, counter, want[counter])
+				j.violated(counters, "queue %s counts %d %s, its log %d", name, have, counter, want[counter])
 			}
 		}
 	}
@@ -129,10 +129,10 @@ func (j *judge) checkCounters() {
 func (j *judge) checkAllEnded() {
 	f := j.h.Final
 	if f == nil {
-		j.undecided(Settled, "the run did not finish")
+		j.undecided(settled, "the run did not finish")
 		return
 	}
-	j.checked(Settled, 1)
+	j.checked(settled, 1)
 	bound := j.h.Run.Settings.Settle
 	j.v.Measures[SettleTime] = float64(f.Waited) / 1000
 	if f.Settled && (bound <= 0 || f.Waited <= bound.Microseconds()) {
@@ -145,11 +145,11 @@ func (j *judge) checkAllEnded() {
 		}
 	}
 	if health.Phase != "" && !health.OK {
-		j.undecided(Settled, "the set-up was broken in the end: "+health.Note)
+		j.undecided(settled, "the set-up was broken in the end: "+health.Note)
 		return
 	}
 	if f.Settled {
-		j.violated(Settled, "all jobs had ended %d ms after the last fault, and %v are allowed", f.Waited/1000, bound)
+		j.violated(settled, "all jobs had ended %d ms after the last fault, and %v are allowed", f.Waited/1000, bound)
 		return
 	}
 	var left []string
@@ -160,7 +160,7 @@ func (j *judge) checkAllEnded() {
 			}
 		}
 	}
-	j.violated(Settled, "%v after the last fault there were still %s", bound, strings.Join(left, "; "))
+	j.violated(settled, "%v after the last fault there were still %s", bound, strings.Join(left, "; "))
 }
 
 // measureRecovery measures, for each kill of a node, the time until the node's jobs ran again. It counts only the

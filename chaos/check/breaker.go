@@ -11,7 +11,7 @@ import (
 )
 
 // A broken node fails or crashes on each job, so it always has free slots and could use up the attempts of healthy
-// jobs. Kelpie's circuit breakers must prevent that (see docs/reference/breaker.md). The rule Breaker checks them
+// jobs. Kelpie's circuit breakers must prevent that (see docs/reference/breaker.md). The rule "breaker" checks them
 // in three situations that chaos runs create:
 //
 //   - The handlers of one node fail. That node must take few jobs, be named to the operator, and recover once it is
@@ -53,7 +53,7 @@ func (j *judge) checkBreakers() {
 			j.checkDeadJobs()
 			continue
 		}
-		j.events[FailingNodes] += len(f.hits)
+		j.events[failingNodes] += len(f.hits)
 		if len(f.hits) == j.h.Run.Settings.Nodes {
 			j.checkHalfWorks(f)
 			j.checkOutage(f)
@@ -76,14 +76,14 @@ func (j *judge) checkLeaving(node string, from, to int64) {
 		if r.Node != node || r.T < from || r.T > to || r.claim == nil {
 			continue
 		}
-		j.checked(Breaker, 1)
+		j.checked(breaker, 1)
 		known := j.knownUntil(r.claim)
 		switch missed := j.missesOf(r.key(), r.claim.us); {
 		case !missed.isAtRisk():
 		case missed.areMostlyOn(node) && !missed.endWithFirstCrash():
-			j.violated(Breaker, "%s started %s, which was at risk and had mostly failed or crashed there", node, r.key())
+			j.violated(breaker, "%s started %s, which was at risk and had mostly failed or crashed there", node, r.key())
 		case j.pointsOf(node, nil, known, known) >= doubtfulFrom:
-			j.violated(Breaker, "%s started %s, which was at risk, although the other nodes did better", node, r.key())
+			j.violated(breaker, "%s started %s, which was at risk, although the other nodes did better", node, r.key())
 		}
 	}
 }
@@ -106,14 +106,14 @@ func (j *judge) knownUntil(claim *attempt) int64 {
 // A job that always fails must end dead. A healthy job must not end dead if it has at least three attempts.
 func (j *judge) checkDeadJobs() {
 	for _, k := range sorted(j.log.byJob) {
-		j.checked(Breaker, 1)
+		j.checked(breaker, 1)
 		job := j.log.space.Queue(k.queue).Job(k.id)
 		isBad := slices.ContainsFunc(j.runs.byJob[k], func(r *run) bool { return r.outcome == "fail" })
 		switch {
 		case isBad && job.Place != life.Dead && j.h.Final != nil:
-			j.violated(Breaker, "%s fails on every node, but is %s at the end", k, job.Place)
+			j.violated(breaker, "%s fails on every node, but is %s at the end", k, job.Place)
 		case !isBad && job.Place == life.Dead && job.Max >= 3:
-			j.violated(Breaker, "%s is healthy, but is dead after %d crashes", k, job.Stalls)
+			j.violated(breaker, "%s is healthy, but is dead after %d crashes", k, job.Stalls)
 		}
 	}
 }
@@ -126,15 +126,15 @@ func (j *judge) checkNames(sick map[string]*fault) {
 		for _, node := range s.Blamed {
 			isSick := sick[node] != nil && sick[node].begin <= s.T
 			if !isSick && !named[node] {
-				j.violated(Breaker, "%s was named as the cause of failures, but was no worse than the other nodes", node)
+				j.violated(breaker, "%s was named as the cause of failures, but was no worse than the other nodes", node)
 			}
 			named[node] = true
 		}
 	}
 	for _, node := range slices.Sorted(maps.Keys(sick)) {
-		j.checked(Breaker, 1)
+		j.checked(breaker, 1)
 		if lasted := sick[node].heal - sick[node].begin; lasted >= namedWithin && !named[node] {
-			j.violated(Breaker, "%s failed or crashed for %d s, and was never named", node, lasted/second)
+			j.violated(breaker, "%s failed or crashed for %d s, and was never named", node, lasted/second)
 		}
 	}
 }
@@ -153,15 +153,15 @@ func (j *judge) claimsOf(node string, from, to int64) (claims []*attempt) {
 // with 4 workers fails for 8 s. It may claim 10 jobs until it is doubtful, 2 × 4 that are already under way, and
 // one job after each of 4 pauses, which double from 1 s. That allows 22 claims.
 func (j *judge) checkPausing(node string, from, to int64) {
-	j.checked(Breaker, 1)
+	j.checked(breaker, 1)
 	pauses := bits.Len64(uint64((to-from)/second+1)) + int((to-from)/longestPause)
 	most := doubtfulFrom + 2*j.h.Run.Settings.Workers + pauses
 	if claims := len(j.claimsOf(node, from, to)); claims > most {
-		j.violated(Breaker, "%s claimed %d jobs while all its handlers failed, and %d are allowed", node, claims, most)
+		j.violated(breaker, "%s claimed %d jobs while all its handlers failed, and %d are allowed", node, claims, most)
 	}
 	for _, r := range j.runs.all {
 		if r.Node == node && from+opensWithin < r.T && r.T < to && r.claim != nil && r.Attempt > 1 && r.Attempt == r.claim.max {
-			j.violated(Breaker, "%s ran the last attempt of %s while its breaker was open", node, r.key())
+			j.violated(breaker, "%s ran the last attempt of %s while its breaker was open", node, r.key())
 		}
 	}
 }
@@ -171,19 +171,19 @@ func (j *judge) checkPausing(node string, from, to int64) {
 // pauses together. So after a fault of 8 s, the node has 9 s plus recoversWithin.
 func (j *judge) checkHealed(node string, from, healed int64) {
 	by := healed + min(healed-from+second, longestPause) + recoversWithin
-	j.checked(Breaker, 1)
+	j.checked(breaker, 1)
 	runs := slices.DeleteFunc(slices.Clone(j.runs.all), func(r *run) bool { return r.Node != node || r.T < healed || r.T > by })
 	if slices.ContainsFunc(j.h.Samples, func(s history.Sample) bool {
 		return by-second < s.T && s.T < by && slices.Contains(s.Pausing, node)
 	}) {
-		j.violated(Breaker, "the breaker of %s was still open %d s after it was healed", node, (by-healed)/second)
+		j.violated(breaker, "the breaker of %s was still open %d s after it was healed", node, (by-healed)/second)
 	}
 	for _, a := range runs {
 		if slices.ContainsFunc(runs, func(b *run) bool { return a.T < b.T && b.T < a.ended }) {
 			return
 		}
 	}
-	j.violated(Breaker, "%s ran %d jobs in the %d s after it was healed, and never two at a time", node, len(runs), (by-healed)/second)
+	j.violated(breaker, "%s ran %d jobs in the %d s after it was healed, and never two at a time", node, len(runs), (by-healed)/second)
 }
 
 // leastLoad is the load, in jobs a second, that checkHalfWorks needs. With fewer jobs, one node could take them
@@ -208,9 +208,9 @@ func (j *judge) checkHalfWorks(f *fault) {
 				working++
 			}
 		}
-		j.checked(Breaker, 1)
+		j.checked(breaker, 1)
 		if 2*working < live {
-			j.violated(Breaker, "%d s after all handlers began to fail, only %d of %d nodes kept claiming", (from-f.hits[0].T)/second, working, live)
+			j.violated(breaker, "%d s after all handlers began to fail, only %d of %d nodes kept claiming", (from-f.hits[0].T)/second, working, live)
 		}
 	}
 }
@@ -218,7 +218,7 @@ func (j *judge) checkHalfWorks(f *fault) {
 // checkOutage checks that jobs survive a time in which the handlers of all nodes fail: their retries must wait for
 // the end of that outage, and then run. It needs a load that has only healthy jobs.
 func (j *judge) checkOutage(f *fault) {
-	j.checked(Breaker, 1)
+	j.checked(breaker, 1)
 	dead, waiting := 0, 0
 	for k := range j.log.byJob {
 		switch j.log.space.Queue(k.queue).Job(k.id).Place {
@@ -229,10 +229,10 @@ func (j *judge) checkOutage(f *fault) {
 		}
 	}
 	if dead > deadInOutage {
-		j.violated(Breaker, "%d healthy jobs are dead after an outage of %d s, and %d are allowed", dead, (f.heal-f.begin)/second, deadInOutage)
+		j.violated(breaker, "%d healthy jobs are dead after an outage of %d s, and %d are allowed", dead, (f.heal-f.begin)/second, deadInOutage)
 	}
 	if waiting > 0 && j.h.Final != nil {
-		j.violated(Breaker, "%d retries still wait at the end, although the outage is over", waiting)
+		j.violated(breaker, "%d retries still wait at the end, although the outage is over", waiting)
 	}
 }
 

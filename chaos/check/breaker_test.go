@@ -50,7 +50,7 @@ func TestANodeMayPassOverOnlyAJobThatItLeavesToOthers(t *testing.T) {
 		w.failOn("x", c.failedOn)
 		w.member("y", "")
 		w.play("start:y C:y run:x")
-		if got := ruled(t, Judge(w.history()), Order); got.Verdict != c.want {
+		if got := ruled(t, Judge(w.history()), order); got.Verdict != c.want {
 			t.Errorf("%s: the rule is %s, want %s: %v", name, got.Verdict, c.want, got.Details)
 		}
 	}
@@ -69,7 +69,7 @@ func TestFailuresCountInTheOrderOfTheHandlers(t *testing.T) {
 	w.failOn("x", "n3-c")
 	w.member("y", "")
 	w.play("start:y C:y run:x")
-	if got := ruled(t, Judge(w.history()), Order); got.Verdict != Pass {
+	if got := ruled(t, Judge(w.history()), order); got.Verdict != Pass {
 		t.Errorf("a node with three failures in a row may leave a last attempt, but the judge says %v", got.Details)
 	}
 }
@@ -87,7 +87,7 @@ func TestANodeLeavesJobsByWhatItKnewWhenItAsked(t *testing.T) {
 		w.finish("good", "C")
 		w.pass(before)
 		w.claim("y", "n2-b")
-		if got := ruled(t, Judge(w.history()), Order); got.Verdict != want {
+		if got := ruled(t, Judge(w.history()), order); got.Verdict != want {
 			t.Errorf("%v after a completion the rule is %s, want %s: %v", before, got.Verdict, want, got.Details)
 		}
 	}
@@ -104,7 +104,7 @@ func TestANewProcessMustKnowTheMissesOfItsNode(t *testing.T) {
 		w.pass(time.Second)
 		w.join("n2-new")
 		w.claim("x", session)
-		why := strings.Join(ruled(t, Judge(w.history()), Breaker).Details, "; ")
+		why := strings.Join(ruled(t, Judge(w.history()), breaker).Details, "; ")
 		if strings.Contains(why, "other nodes did better") != want {
 			t.Errorf("%s takes a last attempt a second after ten failures, and the judge says %q", session, why)
 		}
@@ -137,7 +137,7 @@ func TestRulesOfACrashLoop(t *testing.T) {
 		w.play(c.steps)
 		h := w.history()
 		h.Samples = append(h.Samples, history.Sample{T: w.t, Blamed: strings.Fields(c.named)})
-		why := strings.Join(ruled(t, Judge(h), Breaker).Details, "; ")
+		why := strings.Join(ruled(t, Judge(h), breaker).Details, "; ")
 		if !strings.Contains(why, c.want) || c.want == "" && why != "" {
 			t.Errorf("%s: the judge says %q, want %q", name, why, c.want)
 		}
@@ -158,7 +158,7 @@ func TestANodeCountsItsFailuresForEachKind(t *testing.T) {
 		w.finish("good", "C")
 		w.pass(time.Second)
 		w.claim("y", "n2-b")
-		if got := ruled(t, Judge(w.history()), Order); got.Verdict != want {
+		if got := ruled(t, Judge(w.history()), order); got.Verdict != want {
 			t.Errorf("after a completion in a call of %d jobs the rule is %s, want %s: %v", call, got.Verdict, want, got.Details)
 		}
 	}

@@ -9,12 +9,12 @@ import "github.com/kelpiehq/kelpie/chaos/history"
 // checkRefused checks that no job ran although its producer was told that the queue is full. Whether the queue was
 // right to store or refuse a job is checked by the model in package life.
 func (j *judge) checkRefused() {
-	j.events[FullQueues] = j.log.n[history.Full]
-	j.checked(Capacity, j.log.n[history.Store]+j.log.n[history.Full])
+	j.events[fullQueues] = j.log.n[history.Full]
+	j.checked(capacity, j.log.n[history.Store]+j.log.n[history.Full])
 	for _, r := range j.runs.all {
 		// A call that was sent again after Redis lost writes may have had two outcomes.
 		if c := j.calls.byOp[r.Op]; c != nil && c.err == history.Full && j.faults.lossWithin(c.T, c.ended) == nil {
-			j.violated(Capacity, "%s was told that queue %s is full, but its job ran on %s", c, c.Queue, r.Node)
+			j.violated(capacity, "%s was told that queue %s is full, but its job ran on %s", c, c.Queue, r.Node)
 		}
 	}
 }

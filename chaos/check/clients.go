@@ -213,13 +213,13 @@ func (j *judge) checkCallCounts() {
 				}
 			}
 			if n := moves[k]; n > b.most && (told || what != history.Store) && !k.inFlow() && !j.faults.lossBefore(never-1) {
-				j.violated(Linearizing, "%s: %d times %s in the log, but at most %d calls can have done that", k, n, what, b.most)
+				j.violated(linearizing, "%s: %d times %s in the log, but at most %d calls can have done that", k, n, what, b.most)
 			}
 		}
 		for _, k := range sorted(byJob) {
 			b := byJob[k]
 			if n := moves[k]; n < b.least && what != history.Store { // the rule Lost checks missing stores
-				j.notInLog(Linearizing, "%s: %d times %s in the log, but %d calls succeeded", k, n, what, b.least)
+				j.notInLog(linearizing, "%s: %d times %s in the log, but %d calls succeeded", k, n, what, b.least)
 			}
 		}
 	}
@@ -253,12 +253,12 @@ func (j *judge) checkPauses() {
 		if lost, _ := j.faults.lossAfter(c.T); lost != nil || len(j.log.whole) > 0 {
 			continue
 		}
-		j.checked(Linearizing, 1)
+		j.checked(linearizing, 1)
 		found := slices.ContainsFunc(j.log.holds[c.Queue], func(h hold) bool {
 			return h.what == c.Verb && h.max == c.Max && h.t >= c.T-clockSlop && h.t <= c.ended+clockSlop
 		})
 		if !found {
-			j.notInLog(Linearizing, "%s was told that %s of queue %s is done, but it is not in the log", c, c.Verb, c.Queue)
+			j.notInLog(linearizing, "%s was told that %s of queue %s is done, but it is not in the log", c, c.Verb, c.Queue)
 		}
 	}
 }

@@ -183,7 +183,7 @@ func (y *journey) checkEnd(k key) {
 	if slices.ContainsFunc(starts, func(r *run) bool { return r.claim != nil && r.claim.max == 1 }) {
 		y.events[evidence.MovedOnlyAttempts]++
 		if len(starts) > 1 {
-			y.violated(Once, "%s has one attempt, and started in %s and again in %s", k.id, starts[0].Queue, starts[1].Queue)
+			y.violated(once, "%s has one attempt, and started in %s and again in %s", k.id, starts[0].Queue, starts[1].Queue)
 		}
 	}
 }

@@ -71,7 +71,7 @@ func TestAMovedJobIsFollowedFromQueueToQueue(t *testing.T) {
 		"it arrives and also returns":    {"leave, arrive, return:second, run", edited, ""},
 		"nobody finishes its move":       {"leave, arrive, run", edited, ""},
 		"it arrives again after its end": {"leave, arrive, run, arrive:second, depart:second", edited, ""},
-		"it runs again after that":       {"leave, arrive, run, arrive:second, depart:second, run", Once, ""},
+		"it runs again after that":       {"leave, arrive, run, arrive:second, depart:second, run", once, ""},
 		"it runs with its old priority":  {"leave, arrive, depart, run unedited", edited, ""},
 	} {
 		w := newWorld()

@@ -205,19 +205,19 @@ func (j *judge) countCoverage() {
 	have := j.ofFaults()
 	maps.Copy(have, j.events)
 	r := j.log
-	have[Refused], have[Reclaimed] = r.n[refused], len(r.reclaims)
-	have[Promotions], have[Retries], have[DeadJobs] = r.n[history.Promote], r.n["settle R"], r.n["dead"]+r.n[history.SpentOut]
-	have[Sweepers], have[Twins] = len(r.raised), r.n[history.Exists]
-	have[Cancels], have[Removals], have[Revivals] = r.n[obeyed], r.n[history.Remove], r.n[history.Revive]
-	have[Pauses], have[Limits] = r.n[history.Pause], r.n[history.Limit]
-	have[KeyRefusals], have[Replacements] = r.n[history.Duplicate], r.n[history.Rewrite]
-	have[Expiries], have[FiredTicks], have[IDsReserved] = r.n["settle E"], len(r.ticks), r.n[history.Reserve]
+	have[Refused], have[reclaimed] = r.n[refused], len(r.reclaims)
+	have[promotions], have[Retries], have[deadJobs] = r.n[history.Promote], r.n["settle R"], r.n["dead"]+r.n[history.SpentOut]
+	have[sweepers], have[twins] = len(r.raised), r.n[history.Exists]
+	have[cancels], have[removals], have[revivals] = r.n[obeyed], r.n[history.Remove], r.n[history.Revive]
+	have[pauses], have[limits] = r.n[history.Pause], r.n[history.Limit]
+	have[keyRefusals], have[replacements] = r.n[history.Duplicate], r.n[history.Rewrite]
+	have[expiries], have[firedTicks], have[idsReserved] = r.n["settle E"], len(r.ticks), r.n[history.Reserve]
 	for _, one := range j.runs.all {
 		if slices.Contains(j.h.Run.OldNodes, one.Node) {
 			have[OldRuns]++
 		}
 		if a := one.claim; a != nil && a.max == 1 && a.end != nil && (a.end.verb == "K" || a.end.spends) {
-			have[OnceCut]++
+			have[onceCut]++
 		}
 	}
 	for _, n := range r.backs {
@@ -225,10 +225,10 @@ func (j *judge) countCoverage() {
 	}
 	for _, c := range j.calls.all {
 		if c.phase == history.Unknown {
-			have[Outcomes]++
+			have[outcomes]++
 		}
 		if c.phase == history.OK && c.Verb == "enqueue" {
-			have[Jobs]++
+			have[jobs]++
 		}
 	}
 	j.countPulls(have)
@@ -245,7 +245,7 @@ func (j *judge) countCoverage() {
 
 // ofFaults counts the coverage events that faults caused.
 func (j *judge) ofFaults() map[string]int {
-	have, stopped := map[string]int{Struck: len(j.faults.all)}, map[string]bool{}
+	have, stopped := map[string]int{struck: len(j.faults.all)}, map[string]bool{}
 	for _, b := range j.faults.all {
 		for _, h := range b.hits {
 			held := len(h.Held) > 0
@@ -253,38 +253,38 @@ func (j *judge) ofFaults() map[string]int {
 			case h.Signal == "KILL" && held:
 				have[KillsMidJob]++
 			case h.Signal == "TERM" && held:
-				have[StopsMidJob]++
+				have[stopsMidJob]++
 			case h.Signal == "STOP":
 				stopped[h.Session] = true
 			case b.is("cut-gossip", "gossip-one-way") || b.is(onConnections...):
-				have[Partitions]++
+				have[partitions]++
 			}
 			if h.Signal == "KILL" && h.Sweeper {
-				have[SweeperKills]++
+				have[sweeperKills]++
 			}
 		}
 		switch {
 		case b.is("drop-reply"):
-			have[LostReplies] += b.count
+			have[lostReplies] += b.count
 		case b.is("no-replies"):
-			have[LostReplies] += len(b.hits)
+			have[lostReplies] += len(b.hits)
 		case b.is("late-copy", "late", "last-words"):
-			have[LateCopies] += b.count
+			have[lateCopies] += b.count
 		case b.is("redis-full") && b.heal != never:
-			have[FullRedis] += j.settledWithin(b.hits[0].T, b.heal)
+			have[fullRedis] += j.settledWithin(b.hits[0].T, b.heal)
 		case b.is("failover", "master-kill"):
-			have[Failovers]++
+			have[failovers]++
 		}
 		if b.is("redis-kill", "redis-loading", "rollback") {
-			have[RedisRestarts]++
+			have[redisRestarts]++
 		}
 		if b.is("redis-kill", "redis-loading", "redis-pause", "redis-busy", "redis-disk", "failover", "redis-stop", "master-kill", "shard-pause") {
-			have[RedisOutages]++
+			have[redisOutages]++
 		}
 	}
 	for _, c := range j.log.condemned {
 		if stopped[c.session] {
-			have[StopsBeyond]++
+			have[stopsBeyond]++
 		}
 	}
 	return have

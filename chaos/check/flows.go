@@ -13,7 +13,7 @@ import (
 // and faults interrupt it at any point. That must not make a flow hang, count a job twice, or pass incomplete
 // results to a later step.
 //
-// For the rule Flows, the judge works out from the graph and the handlers' ledgers which jobs each step must have.
+// For the rule "flows", the judge works out from the graph and the handlers' ledgers which jobs each step must have.
 // It compares that with what Kelpie reports about the flow at the end, and with the log of each queue. steps.go
 // checks the order in which the steps started.
 
@@ -52,11 +52,11 @@ func (j *judge) checkFlows() {
 		}
 		switch {
 		case j.h.Final == nil:
-			j.undecided(Flows, "the run did not finish")
+			j.undecided(flows, "the run did not finish")
 		case f.final.State == "" && f.start.phase == history.OK && !f.lossy:
-			f.violated(Flows, "%s was started, and does not exist at the end", f.start.ID)
+			f.violated(flows, "%s was started, and does not exist at the end", f.start.ID)
 		case f.final.State == running:
-			f.violated(Flows, "%s still runs at the end", f.start.ID)
+			f.violated(flows, "%s still runs at the end", f.start.ID)
 		case f.final.State != "":
 			f.checkEnd()
 		}
@@ -116,16 +116,16 @@ func (f *flow) checkEnd() {
 	}
 	if len(f.cancel) > 0 && (f.final.State == life.Cancelled || f.cancel[0].phase == history.OK && !f.lossy) {
 		want = life.Cancelled
-		f.events[FlowsCancelled]++
+		f.events[flowsCancelled]++
 	}
 	if f.final.State != want {
-		f.violated(Flows, "%s is %s, and must be %s", f.start.ID, f.final.State, want)
+		f.violated(flows, "%s is %s, and must be %s", f.start.ID, f.final.State, want)
 	}
 	if f.lossy {
-		f.events[FlowsInLoss]++
+		f.events[flowsInLoss]++
 		return
 	}
-	f.events[FlowsEnded]++
+	f.events[flowsEnded]++
 	for _, s := range f.start.Graph.Steps {
 		f.compareWithLog(s)
 	}
@@ -150,7 +150,7 @@ func (f *flow) countedJobs() map[string][]history.FlowJob {
 	add = func(job history.FlowJob) {
 		jobs[job.Step] = append(jobs[job.Step], job)
 		if r := f.counted(job); r != nil {
-			f.events[AddedJobs] += len(r.Flow.Added)
+			f.events[addedJobs] += len(r.Flow.Added)
 			for _, added := range r.Flow.Added {
 				add(added)
 			}
@@ -166,7 +166,7 @@ func (f *flow) countedJobs() map[string][]history.FlowJob {
 
 // checkCounts checks that a step counts each of these jobs once, and that the step's state fits its counts.
 func (f *flow) checkCounts(s history.FlowStep, jobs []history.FlowJob) {
-	f.checked(Flows, len(jobs))
+	f.checked(flows, len(jobs))
 	got, listed, done := f.final.Steps[s.Name], map[string]int{}, 0
 	for _, job := range got.List {
 		listed[job.State]++
@@ -177,7 +177,7 @@ func (f *flow) checkCounts(s history.FlowStep, jobs []history.FlowJob) {
 		}
 	}
 	if got.Jobs != len(jobs) || len(got.List) != len(jobs) || got.Completed != done || listed[completed] != done || got.Failed != listed[failed] {
-		f.violated(Flows, "%s, step %s counts %d jobs, %d completed and %d failed, and lists %v; by the ledgers it has %d jobs, %d completed",
+		f.violated(flows, "%s, step %s counts %d jobs, %d completed and %d failed, and lists %v; by the ledgers it has %d jobs, %d completed",
 			f.start.ID, s.Name, got.Jobs, got.Completed, got.Failed, listed, len(jobs), done)
 	}
 	right := map[string]bool{
@@ -186,7 +186,7 @@ func (f *flow) checkCounts(s history.FlowStep, jobs []history.FlowJob) {
 		skipped:   got.Failed == 0 && (done == 0 && !f.due(s) || f.isUndoOfRetry(s, f.isNotDue)),
 	}
 	if !right[got.State] && f.final.State != life.Cancelled {
-		f.violated(Flows, "%s, step %s is %s with %d jobs, %d completed and %d failed", f.start.ID, s.Name, got.State, len(jobs), done, got.Failed)
+		f.violated(flows, "%s, step %s is %s with %d jobs, %d completed and %d failed", f.start.ID, s.Name, got.State, len(jobs), done, got.Failed)
 	}
 }
 
@@ -223,10 +223,10 @@ func (f *flow) checkInputs(s history.FlowStep) {
 		}
 		for _, name := range s.After {
 			read := r.Flow.Inputs[name]
-			f.events[InputsRead] += len(read)
+			f.events[inputsRead] += len(read)
 			same := slices.EqualFunc(read, f.final.Steps[name].List, func(result string, job history.JobFinal) bool { return result == job.Result })
 			if len(read) < f.steps[name].Jobs || slices.Contains(read, "") || !same && !f.lossy {
-				f.violated(Flows, "%s, job %s read %q from step %s, which has %v", f.start.ID, r.Flow.Name, read, name, f.final.Steps[name].List)
+				f.violated(flows, "%s, job %s read %q from step %s, which has %v", f.start.ID, r.Flow.Name, read, name, f.final.Steps[name].List)
 			}
 		}
 	}
@@ -253,19 +253,19 @@ func (f *flow) compareWithLog(s history.FlowStep) {
 		}
 		isDeferred := state == failed && job.State == "open" && f.isUndoOfRetry(s, func(undo history.FlowStep) bool { return f.isNotDue(undo) || len(f.cancel) > 0 })
 		if state != job.State && !isDeferred || completions > 1 {
-			f.violated(Flows, "%s has %s as %s, but by the log it is %s, with %d completions", f.start.ID, k, job.State, state, completions)
+			f.violated(flows, "%s has %s as %s, but by the log it is %s, with %d completions", f.start.ID, k, job.State, state, completions)
 		}
 		redone := f.log.changes[history.Redo][k]
-		if f.events[JobsRedone] += redone; redone > len(f.retries) {
-			f.violated(Flows, "%s was deleted %d times to run again, but %s was retried %d times", k, redone, f.start.ID, len(f.retries))
+		if f.events[jobsRedone] += redone; redone > len(f.retries) {
+			f.violated(flows, "%s was deleted %d times to run again, but %s was retried %d times", k, redone, f.start.ID, len(f.retries))
 		}
 		if job.State == failed && len(f.cancel) == 0 && slices.ContainsFunc(f.retries, func(c *call) bool { return f.missed(k, c) }) {
-			f.violated(Flows, "%s was retried, but %s did not run again", f.start.ID, k)
+			f.violated(flows, "%s was retried, but %s did not run again", f.start.ID, k)
 		}
 	}
 	for _, r := range f.runsOf(s) {
 		if !listed[r.ID] || r.Queue != s.Queue {
-			f.violated(Flows, "%s ran as job %s of %s, which does not list it", r.key(), r.Flow.Name, f.start.ID)
+			f.violated(flows, "%s ran as job %s of %s, which does not list it", r.key(), r.Flow.Name, f.start.ID)
 		}
 	}
 }

@@ -17,7 +17,7 @@ import (
 // while they kill nodes.
 //
 // The judge replays each queue's log with its own small model of groups. At each claim it checks that the group was
-// allowed to start a job (rule Groups), and that this job was the next in line (rule Order). It also measures the
+// allowed to start a job (rule "groups"), and that this job was the next in line (rule "order"). It also measures the
 // opposite mistake: for how long a group could have started a job and did not.
 
 // groupQueue replays the log of one queue, and tracks the state of its groups. Its times are µs of Redis's clock.
@@ -94,7 +94,7 @@ func (j *judge) checkGroups() {
 	if f := j.h.Final; f != nil && f.Settled {
 		for _, name := range slices.Sorted(maps.Keys(f.Queues)) {
 			if left := f.Queues[name].GroupKeys; len(left) > 0 {
-				j.violated(Groups, "queue %s still has the keys %s after all jobs have ended", name, strings.Join(left, ", "))
+				j.violated(groups, "queue %s still has the keys %s after all jobs have ended", name, strings.Join(left, ", "))
 			}
 		}
 	}
@@ -166,7 +166,7 @@ func (q *groupQueue) identify(m history.Move) {
 	x, g := q.job(m.ID), q.group(cmp.Or(m.Key, jobdata.NoGroup))
 	order := map[string]jobdata.Order{"S": jobdata.OrderStrict, "K": jobdata.OrderSkipDead}[m.Verb]
 	if !x.unplaced && (x.group != g || x.order != order) {
-		q.violated(Groups, "%s/%s was enqueued in group %s with order %q, and claimed in group %s with order %q",
+		q.violated(groups, "%s/%s was enqueued in group %s with order %q, and claimed in group %s with order %q",
 			q.name, m.ID, x.group.name, x.order, g.name, order)
 	}
 	x.group, x.order = g, order
@@ -207,7 +207,7 @@ func (q *groupQueue) apply(m history.Move) {
 	case history.HoldGroup:
 		g := q.group(m.Key)
 		g.hold = max(g.hold, m.Until*1000)
-		q.events[GroupHolds]++
+		q.events[groupHolds]++
 	case history.Claim, history.Later, history.SpentOut:
 		q.take(q.job(m.ID), m)
 		q.move(q.job(m.ID), m)
@@ -255,7 +255,7 @@ func (q *groupQueue) move(x *member, m history.Move) {
 		}
 	case m.To == life.Delayed, g.head != x:
 	case m.To == life.Dead && x.order == jobdata.OrderStrict:
-		q.events[GroupsBlocked]++
+		q.events[groupsBlocked]++
 	default:
 		g.head = nil
 	}
@@ -265,20 +265,20 @@ func (q *groupQueue) move(x *member, m history.Move) {
 // must have been the next in line.
 func (q *groupQueue) take(x *member, m history.Move) {
 	g := x.group
-	q.checked(Groups, 1)
-	q.checked(Order, 1)
+	q.checked(groups, 1)
+	q.checked(order, 1)
 	tell := func(rule, text string, args ...any) {
 		q.violated(rule, "%s/%s of group %s was taken "+text, append([]any{q.name, x.id, g.name}, args...)...)
 	}
 	switch limit := q.limitOf(g); {
 	case g.paused:
-		tell(Groups, "while the group was paused")
+		tell(groups, "while the group was paused")
 	case g.hold > q.us:
-		tell(Groups, "%d ms before the end of a hold", (g.hold-q.us)/1000)
+		tell(groups, "%d ms before the end of a hold", (g.hold-q.us)/1000)
 	case limit > 0 && g.active >= limit:
-		tell(Groups, "beside %d active jobs, with a limit of %d", g.active, limit)
+		tell(groups, "beside %d active jobs, with a limit of %d", g.active, limit)
 	case g.active+1 == limit:
-		q.events[GroupsFull]++
+		q.events[groupsFull]++
 	}
 	before := slices.IndexFunc(g.waiting, func(y *member) bool {
 		isEarlier := x.arrival > 0 && y.arrival > 0 && cmp.Or(x.priority-y.priority, y.arrival-x.arrival) < 0
@@ -286,13 +286,13 @@ func (q *groupQueue) take(x *member, m history.Move) {
 	})
 	switch {
 	case g.head == x:
-		q.events[HeadsAgain]++
+		q.events[headsAgain]++
 	case g.head != nil:
-		tell(Order, "while the head %s was %s", g.head.id, g.head.place)
+		tell(order, "while the head %s was %s", g.head.id, g.head.place)
 	case x.order != "" && g.active > 0:
-		tell(Order, "as the head, beside %d active jobs", g.active)
+		tell(order, "as the head, beside %d active jobs", g.active)
 	case before >= 0:
-		tell(Order, "before %s", g.waiting[before].id)
+		tell(order, "before %s", g.waiting[before].id)
 	}
 	if x.order != "" {
 		g.head = x
@@ -302,7 +302,7 @@ func (q *groupQueue) take(x *member, m history.Move) {
 	}
 	for _, b := range []*bucket{&g.bucket, &q.bucket} {
 		if early := q.spend(b, q.attemptOf(m)); early > 0 {
-			tell(Groups, "%d µs before a token, at one token in %d µs", early, b.every)
+			tell(groups, "%d µs before a token, at one token in %d µs", early, b.every)
 		}
 	}
 }
@@ -318,7 +318,7 @@ func (q *groupQueue) spend(b *bucket, a *attempt) (early int64) {
 	}
 	if early = b.tokenAt(b.earliest) - q.us; early <= 0 && q.ran[a] != nil {
 		if b.earliest = max(b.earliest, q.us) + b.every; b.tokenAt(b.earliest) > q.us {
-			q.events[RatesUsed]++
+			q.events[ratesUsed]++
 		}
 	}
 	return early

@@ -140,7 +140,7 @@ func TestKeysOfGroupsMustBeGone(t *testing.T) {
 	t.Parallel()
 	h := newWorld().history()
 	h.Final.Queues["q"] = history.QueueFinal{GroupKeys: []string{"timers"}}
-	if got := ruled(t, Judge(h), Groups); got.Verdict != Fail {
+	if got := ruled(t, Judge(h), groups); got.Verdict != Fail {
 		t.Errorf("with a key left the rule is %s", got.Verdict)
 	}
 }

@@ -13,7 +13,7 @@ import (
 // A soak test runs the cluster for a long time under a steady load, and takes regular readings of memory, keys,
 // goroutines and files. If one of them keeps growing, Kelpie has a leak.
 //
-// In a soak of 60 minutes, the rule Growth skips the first 20 minutes, and compares minutes 20 to 40 with minutes
+// In a soak of 60 minutes, the rule "growth" skips the first 20 minutes, and compares minutes 20 to 40 with minutes
 // 40 to 60. If the node's heap was 20 MB in the first period, it may be 15 % larger in the second, so 23 MB. Each
 // period is represented by the lower quartile of its readings.
 
@@ -55,7 +55,7 @@ func (j *judge) checkGrowth() {
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		rise, ok := j.compareHalves(name, warmUp, all[name], func(u history.Usage) float64 { return u.Amounts[name] })
 		if !ok {
-			j.undecided(Growth, fmt.Sprintf("a soak needs the readings of %.0f minutes or more", (warmUp+compared).Minutes()))
+			j.undecided(growth, fmt.Sprintf("a soak needs the readings of %.0f minutes or more", (warmUp+compared).Minutes()))
 			return
 		}
 		j.v.Measures[name+Grew] = rise
@@ -81,8 +81,8 @@ func (j *judge) compareHalves(name string, after time.Duration, l leeway, amount
 		return 0, false
 	}
 	from, to := lowerQuartile(early, amount), lowerQuartile(late, amount)
-	if j.checked(Growth, 1); to-from > max(l.share*from, l.least) {
-		j.violated(Growth, "%s rose from %.0f to %.0f", name, from, to)
+	if j.checked(growth, 1); to-from > max(l.share*from, l.least) {
+		j.violated(growth, "%s rose from %.0f to %.0f", name, from, to)
 	}
 	return to - from, true
 }

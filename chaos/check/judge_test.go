@@ -39,7 +39,7 @@ var broken = map[string]struct {
 	rule string
 	do   func(w *world)
 }{
-	"a failing node keeps claiming": {Breaker, func(w *world) {
+	"a failing node keeps claiming": {breaker, func(w *world) {
 		w.strike("fail-handlers", "", "n2-b", 5*time.Second)
 		for i := range 30 {
 			id := fmt.Sprint("x", i)
@@ -48,38 +48,38 @@ var broken = map[string]struct {
 			w.finish(id, "R")
 		}
 	}},
-	"a job with one attempt starts again after a stop": {Once, func(w *world) {
+	"a job with one attempt starts again after a stop": {once, func(w *world) {
 		w.startOnlyAttempt()
 		w.handBack()
 		w.complete("x")
 	}},
-	"a job that must be refused is stored beside a running one": {Unique, func(w *world) { w.beside(history.Refuse) }},
-	"a job is stored without its key": {Unique, func(w *world) {
+	"a job that must be refused is stored beside a running one": {unique, func(w *world) { w.beside(history.Refuse) }},
+	"a job is stored without its key": {unique, func(w *world) {
 		w.keyed("x", history.Refuse)
 		w.last().Moves = w.last().Moves[:1]
 	}},
-	"a refusal that is not in the log": {Unique, func(w *world) { w.refuse("x") }},
-	"a replaced job runs with its old payload": {Unique, func(w *world) {
+	"a refusal that is not in the log": {unique, func(w *world) { w.refuse("x") }},
+	"a replaced job runs with its old payload": {unique, func(w *world) {
 		w.keyed("x", "replace")
 		w.replace("x", false)
 		w.complete("x")
 	}},
-	"a key is left at the end": {Unique, func(w *world) {
+	"a key is left at the end": {unique, func(w *world) {
 		w.history().Final.Queues["other"] = history.QueueFinal{Keys: map[string]string{"hash": "x"}}
 	}},
-	"the first tick is missed":       {Ticks, func(w *world) { w.schedule(1, 2) }},
-	"a tick in the middle is missed": {Ticks, func(w *world) { w.schedule(0, 2) }},
-	"the last tick is missed":        {Ticks, func(w *world) { w.schedule(0, 1) }},
-	"the job of a tick never runs": {Ticks, func(w *world) {
+	"the first tick is missed":       {ticks, func(w *world) { w.schedule(1, 2) }},
+	"a tick in the middle is missed": {ticks, func(w *world) { w.schedule(0, 2) }},
+	"the last tick is missed":        {ticks, func(w *world) { w.schedule(0, 1) }},
+	"the job of a tick never runs": {ticks, func(w *world) {
 		w.schedule(0, 1, 2)
 		w.h.Marks = nil
 	}},
-	"a schedule makes a job without a tick": {Ticks, func(w *world) {
+	"a schedule makes a job without a tick": {ticks, func(w *world) {
 		w.schedule(0, 1, 2, 3)
 		fire := &w.h.Steps[len(w.h.Steps)-3]
 		fire.Moves = fire.Moves[:1]
 	}},
-	"a job runs that a full queue has refused": {Capacity, func(w *world) {
+	"a job runs that a full queue has refused": {capacity, func(w *world) {
 		w.enqueue("x", 0)
 		end := &w.h.Ops[len(w.h.Ops)-1]
 		end.Phase, end.Error = history.Fail, history.Full
@@ -96,7 +96,7 @@ var broken = map[string]struct {
 		w.pass(3 * time.Second)
 		w.strike("failover", "", "", time.Second)
 	}},
-	"a loss of data that nobody announces": {Announced, func(w *world) {
+	"a loss of data that nobody announces": {announced, func(w *world) {
 		w.h.Run.Loss.Announced = true
 		w.strike("rollback", "", "", time.Second)
 	}},
@@ -180,7 +180,7 @@ var broken = map[string]struct {
 		w.totals["stale"]++
 		w.finish("x", "C")
 	}},
-	"a failure that is not counted": {Attempts, func(w *world) {
+	"a failure that is not counted": {attempts, func(w *world) {
 		w.enqueue("x", 0)
 		w.claim("x", "n1-a")
 		w.finish("x", "R")
@@ -191,7 +191,7 @@ var broken = map[string]struct {
 		w.claim("x", "n1-a")
 		w.finish("x", "C")
 	}},
-	"a job that is tried without end": {Attempts, func(w *world) {
+	"a job that is tried without end": {attempts, func(w *world) {
 		w.enqueue("x", 0)
 		for range 3 {
 			w.claim("x", "n1-a")
@@ -202,21 +202,21 @@ var broken = map[string]struct {
 		w.claim("x", "n1-a")
 		w.finish("x", "D")
 	}},
-	"a completed job that is settled again": {FinalState, func(w *world) {
+	"a completed job that is settled again": {finalState, func(w *world) {
 		w.once("x", "n1-a")
 		w.settle("x", "C")
 	}},
-	"a job that is stored again after its end": {FinalState, func(w *world) {
+	"a job that is stored again after its end": {finalState, func(w *world) {
 		w.once("x", "n1-a")
 		w.once("x", "n1-a")
 	}},
-	"a promotion before the due time": {Early, func(w *world) {
+	"a promotion before the due time": {early, func(w *world) {
 		w.enqueue("x", time.Second)
 		w.promote("x")
 		w.claim("x", "n1-a")
 		w.finish("x", "C")
 	}},
-	"more handlers than workers": {Slots, func(w *world) {
+	"more handlers than workers": {slots, func(w *world) {
 		for _, id := range []string{"1", "2", "3", "4", "5"} {
 			w.enqueue(id, 0)
 			w.claim(id, "n1-a")
@@ -236,15 +236,15 @@ var broken = map[string]struct {
 		w.epoch += 5
 		w.step("q", "trim", "")
 	}},
-	"a turn that comes again": {Turns, func(w *world) {
+	"a turn that comes again": {turns, func(w *world) {
 		w.once("x", "n1-a")
 		w.last().Turn--
 	}},
-	"a claim after the mark": {Gone, func(w *world) {
+	"a claim after the mark": {gone, func(w *world) {
 		w.die("n1-a")
 		w.once("x", "n1-a")
 	}},
-	"a reclaim without the mark": {Gone, func(w *world) {
+	"a reclaim without the mark": {gone, func(w *world) {
 		w.enqueue("x", 0)
 		w.claim("x", "n1-a")
 		w.gone["n1-a"] = true
@@ -252,21 +252,21 @@ var broken = map[string]struct {
 		w.claim("x", "n2-b")
 		w.finish("x", "C")
 	}},
-	"a live session that is condemned": {Condemned, func(w *world) { w.condemn("n1-a") }},
-	"a session that is condemned while Redis is paused": {Condemned, func(w *world) {
+	"a live session that is condemned": {condemned, func(w *world) { w.condemn("n1-a") }},
+	"a session that is condemned while Redis is paused": {condemned, func(w *world) {
 		w.strike("redis-pause", "", "", 10*time.Second)
 		w.pass(10 * time.Second)
 		w.condemn("n1-a")
 		w.pass(time.Second)
 		w.reclaim("n1-a")
 	}},
-	"a session that is condemned long after a short stop": {Condemned, func(w *world) {
+	"a session that is condemned long after a short stop": {condemned, func(w *world) {
 		w.strike("stop", "STOP", "n1-a", time.Second)
 		w.pass(20 * time.Second)
 		w.condemn("n1-a")
 	}},
-	"a session that is marked gone while it lives": {Condemned, func(w *world) { w.reclaim("n1-a") }},
-	"a graceful stop that costs an attempt": {Graceful, func(w *world) {
+	"a session that is marked gone while it lives": {condemned, func(w *world) { w.reclaim("n1-a") }},
+	"a graceful stop that costs an attempt": {graceful, func(w *world) {
 		w.enqueue("x", 0)
 		w.claim("x", "n1-a")
 		w.strike("term", "TERM", "n1-a", time.Second)
@@ -276,7 +276,7 @@ var broken = map[string]struct {
 		w.claim("x", "n2-b")
 		w.finish("x", "C")
 	}},
-	"a hand-back that costs an attempt": {Graceful, func(w *world) {
+	"a hand-back that costs an attempt": {graceful, func(w *world) {
 		w.enqueue("x", 0)
 		w.claim("x", "n1-a")
 		w.jobs["x"].Spent++
@@ -284,7 +284,7 @@ var broken = map[string]struct {
 		w.claim("x", "n1-a")
 		w.finish("x", "C")
 	}},
-	"a handler cut by a stop whose attempt counts as failed": {Graceful, func(w *world) {
+	"a handler cut by a stop whose attempt counts as failed": {graceful, func(w *world) {
 		w.enqueue("x", 0)
 		w.claim("x", "n1-a")
 		w.mark("x", "end", "cut").Cause = "shutdown"
@@ -294,31 +294,31 @@ var broken = map[string]struct {
 		w.claim("x", "n2-b")
 		w.finish("x", "C")
 	}},
-	"a payload that arrives broken": {Payload, func(w *world) {
+	"a payload that arrives broken": {payload, func(w *world) {
 		w.enqueue("x", 0).sum = "bad: checksum"
 		w.claim("x", "n1-a")
 		w.finish("x", "C")
 	}},
-	"a payload of another job": {Payload, func(w *world) {
+	"a payload of another job": {payload, func(w *world) {
 		w.enqueue("x", 0).sum = "another"
 		w.claim("x", "n1-a")
 		w.finish("x", "C")
 	}},
-	"a counter that is wrong": {Counters, func(w *world) {
+	"a counter that is wrong": {counters, func(w *world) {
 		w.once("x", "n1-a")
 		w.totals["completed"]++
 	}},
-	"jobs that wait for ever": {Settled, func(w *world) {
+	"jobs that wait for ever": {settled, func(w *world) {
 		w.enqueue("x", 0)
 		w.settled = false
 	}},
-	"a second start without a cause": {Duplicated, func(w *world) {
+	"a second start without a cause": {duplicated, func(w *world) {
 		w.enqueue("x", 0)
 		w.claim("x", "n1-a")
 		w.start("x")
 		w.finish("x", "C")
 	}},
-	"a full Redis that settles nothing": {Full, func(w *world) {
+	"a full Redis that settles nothing": {full, func(w *world) {
 		w.enqueue("x", 0)
 		w.claim("x", "n1-a")
 		w.strike("redis-full", "", "", 8*time.Second)
@@ -327,7 +327,7 @@ var broken = map[string]struct {
 		w.pass(10 * time.Second)
 		w.settle("x", "C")
 	}},
-	"a full Redis that settles some": {Full, func(w *world) {
+	"a full Redis that settles some": {full, func(w *world) {
 		w.enqueue("x", 0)
 		w.enqueue("y", 0)
 		w.claim("x", "n1-a")
@@ -343,24 +343,24 @@ var broken = map[string]struct {
 		w.claim("y", "n1-a")
 		w.finish("y", "C")
 	}},
-	"a claim from a paused queue": {Held, func(w *world) {
+	"a claim from a paused queue": {held, func(w *world) {
 		w.step("q", "pause", "c", history.Move{What: history.Pause})
 		w.once("x", "n1-a")
 	}},
-	"a claim from a paused group": {Groups, func(w *world) {
+	"a claim from a paused group": {groups, func(w *world) {
 		w.configure("-,-,-,1")
 		w.member("x", "")
 		w.complete("x")
 	}},
-	"a job that overtakes an older one of its group": {Order, func(w *world) {
+	"a job that overtakes an older one of its group": {order, func(w *world) {
 		w.member("x", "")
 		w.member("y", "")
 		w.complete("y")
 		w.complete("x")
 	}},
-	"a step that starts before the one it waits for": {Steps, func(w *world) { w.playFlow("completed", "start:a run:b C:a") }},
-	"a flow that never ends":                         {Flows, func(w *world) { w.playFlow("completed", "run:a hangs") }},
-	"a cancelled job that is tried again": {Cancelling, func(w *world) {
+	"a step that starts before the one it waits for": {steps, func(w *world) { w.playFlow("completed", "start:a run:b C:a") }},
+	"a flow that never ends":                         {flows, func(w *world) { w.playFlow("completed", "run:a hangs") }},
+	"a cancelled job that is tried again": {cancelling, func(w *world) {
 		w.enqueue("x", 0)
 		w.claim("x", "n1-a")
 		w.step("q", "cancel", "c", history.Move{What: history.ToCancel, ID: "x"})
@@ -370,34 +370,34 @@ var broken = map[string]struct {
 		w.claim("x", "n1-a")
 		w.finish("x", "C")
 	}},
-	"a refused id that nobody has": {Linearizing, func(w *world) {
+	"a refused id that nobody has": {linearizing, func(w *world) {
 		w.call("enqueue", "x", history.Fail, func(op *history.Op) { op.Chosen, op.Error = true, exists })
 		w.h.Ops[len(w.h.Ops)-1].Error = exists
 	}},
-	"a chosen id that is accepted twice": {Linearizing, func(w *world) {
+	"a chosen id that is accepted twice": {linearizing, func(w *world) {
 		chosen := func(op *history.Op) { op.Chosen = true }
 		w.call("enqueue", "x", history.OK, chosen)
 		w.pass(time.Second)
 		w.call("enqueue", "x", history.OK, chosen)
 	}},
-	"a job with one attempt that is held ahead": {Ahead, func(w *world) {
+	"a job with one attempt that is held ahead": {ahead, func(w *world) {
 		w.enqueue("x", 0)
 		w.last().Moves[0].Max = 1
 		w.holdAhead("x")
 		w.start("x")
 		w.finish("x", "C")
 	}},
-	"a job that skips its items": {Resume, func(w *world) {
+	"a job that skips its items": {resume, func(w *world) {
 		w.startResumable()
 		w.load(0)
 		w.finish("x", "C")
 	}},
-	"a job that goes on without its signal": {Signals, func(w *world) {
+	"a job that goes on without its signal": {signals, func(w *world) {
 		w.startResumable()
 		w.mark("x", history.Signalled, "").Status = history.Came
 		w.finish("x", "C")
 	}},
-	"a node that gains a goroutine every minute": {Growth, func(w *world) {
+	"a node that gains a goroutine every minute": {growth, func(w *world) {
 		w.soak(time.Hour, func(u history.Usage, minute float64) { u.Amounts[history.NodeGoroutines] += minute })
 	}},
 	"a job that runs with the priority from before its edit": {edited, func(w *world) { startMove(w).take("leave, arrive, depart, run unedited") }},
@@ -410,7 +410,7 @@ var broken = map[string]struct {
 		hit := w.strike("machine-slow-disk", "", "", time.Second)
 		w.h.FaultEvents = append(w.h.FaultEvents, history.FaultEvent{T: hit.T, N: hit.N, Kind: hit.Kind, Phase: machines.Wrong, Note: "not within 30s"})
 	}},
-	"a revival that the log does not know": {Linearizing, func(w *world) {
+	"a revival that the log does not know": {linearizing, func(w *world) {
 		w.enqueue("x", 0)
 		w.claim("x", "n1-a")
 		w.finish("x", "D")

@@ -157,12 +157,12 @@ func (j *judge) checkLinearizable() {
 		if lost, _ := j.faults.lossAfter(ops[0].Call); lost != nil {
 			continue
 		}
-		j.checked(Linearizing, 1)
+		j.checked(linearizing, 1)
 		switch porcupine.CheckOperationsTimeout(jobModel, ops, time.Second) {
 		case porcupine.Illegal:
-			j.violated(Linearizing, "no order of events fits the replies about %s: %s", k, told(ops))
+			j.violated(linearizing, "no order of events fits the replies about %s: %s", k, told(ops))
 		case porcupine.Unknown:
-			j.undecided(Linearizing, fmt.Sprintf("the search for an order of events of %s took too long", k))
+			j.undecided(linearizing, fmt.Sprintf("the search for an order of events of %s took too long", k))
 		}
 	}
 	j.checkCallCounts()

@@ -1,7 +1,7 @@
 package check
 
 // If Redis loses acknowledged writes, for example in a failover, Kelpie cannot bring the jobs back, but it must
-// tell the operator. It must also not raise that alarm when nothing was lost. The rule Announced checks both at the
+// tell the operator. It must also not raise that alarm when nothing was lost. The rule "announced" checks both at the
 // end of a chaos run.
 
 // checkAnnounced compares the problems in which the nodes report lost data with the faults that can have caused a
@@ -17,11 +17,11 @@ func (j *judge) checkAnnounced() {
 			losses++
 		}
 	}
-	j.checked(Announced, max(losses, 1))
+	j.checked(announced, max(losses, 1))
 	switch {
 	case losses == 0 && len(problems) > 0:
-		j.violated(Announced, "Redis lost nothing, but there is the problem %q", problems[0])
+		j.violated(announced, "Redis lost nothing, but there is the problem %q", problems[0])
 	case j.h.Run.Loss.Announced && len(problems) != losses:
-		j.violated(Announced, "Redis lost data %d times, but there are %d problems about it", losses, len(problems))
+		j.violated(announced, "Redis lost data %d times, but there are %d problems about it", losses, len(problems))
 	}
 }

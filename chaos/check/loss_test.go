@@ -26,7 +26,7 @@ func TestLossesMustBeAnnouncedAndNothingElse(t *testing.T) {
 		h := w.history()
 		h.Run.Durable, h.Run.Loss.Announced, h.Final.Losses = "appendfsync always", c.required, make([]string, c.problems)
 		all := Judge(h).Invariants
-		if got := all[slices.IndexFunc(all, func(i Invariant) bool { return i.Name == Announced })]; got.Verdict != c.want {
+		if got := all[slices.IndexFunc(all, func(i Invariant) bool { return i.Name == announced })]; got.Verdict != c.want {
 			t.Errorf("%s: %+v, want %s", name, got, c.want)
 		}
 	}

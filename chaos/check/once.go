@@ -8,7 +8,7 @@ import (
 )
 
 // A user gives a job only one attempt if running it twice would be worse than not running it, as with a payment.
-// Kelpie then promises that no crash or stop of a node starts the job again. The rule Once checks that promise
+// Kelpie then promises that no crash or stop of a node starts the job again. The rule "once" checks that promise
 // against the ledgers, in which handlers record each start. A second start is allowed only if somebody asked for it
 // (by a snooze, a pull worker's release, or an operator's retry), or if Redis lost writes.
 
@@ -20,12 +20,12 @@ func (j *judge) checkOnce() {
 			if first.claim == nil || first.claim.max != 1 {
 				continue
 			}
-			j.checked(Once, 1)
+			j.checked(once, 1)
 			again := slices.IndexFunc(list, func(r *run) bool {
 				return r != first && r.claim != nil && !claimedLater(first, r) && !j.mayStartAgain(first, r)
 			})
 			if again >= 0 {
-				j.violated(Once, "%s has one attempt, and started on %s with fence %d and on %s with fence %d",
+				j.violated(once, "%s has one attempt, and started on %s with fence %d and on %s with fence %d",
 					k, first.Node, first.Fence, list[again].Node, list[again].Fence)
 				break
 			}
@@ -44,7 +44,7 @@ func (j *judge) mayStartAgain(first, next *run) bool {
 	case end == nil || next.claim == a:
 		return false
 	case end.to != life.Waiting && end.to != life.Delayed:
-		return true // the job had ended; the rule FinalState checks that a retry or a new enqueue came first
+		return true // the job had ended; the rule "final" checks that a retry or a new enqueue came first
 	case end.verb == "L":
 		return end.pulled || first.outcome == "snooze"
 	default:

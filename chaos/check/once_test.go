@@ -85,7 +85,7 @@ func TestAJobWithOneAttemptStartsOnce(t *testing.T) {
 		w.startOnlyAttempt()
 		tt.between(w)
 		w.complete("x")
-		if v := Judge(w.history()); v.Verdict != tt.want || ruled(t, v, Once).Verdict != tt.want {
+		if v := Judge(w.history()); v.Verdict != tt.want || ruled(t, v, once).Verdict != tt.want {
 			t.Errorf("%s: the verdict is %s: %q, want %s by rule once", name, v.Verdict, v.Why, tt.want)
 		}
 	}

@@ -177,32 +177,32 @@ func TestWhatAnOperatorWasToldMustBeTrue(t *testing.T) {
 		rule string
 		do   func(w *world)
 	}{
-		"a job is told to be cancelled, and completes": {Linearizing, func(w *world) {
+		"a job is told to be cancelled, and completes": {linearizing, func(w *world) {
 			w.enqueue("x", 0)
 			w.told("cancel", "x", life.Cancelled)
 			w.claim("x", "n1-a")
 			w.finish("x", "C")
 		}},
-		"a job is told to be marked, and dies": {Linearizing, func(w *world) {
+		"a job is told to be marked, and dies": {linearizing, func(w *world) {
 			w.enqueue("x", 0)
 			w.claim("x", "n1-a")
 			w.told("cancel", "x", life.Active)
 			w.pass(time.Second)
 			w.finish("x", "D")
 		}},
-		"a marked job is tried again": {Cancelling, func(w *world) {
+		"a marked job is tried again": {cancelling, func(w *world) {
 			w.enqueue("x", 0)
 			w.claim("x", "n1-a")
 			w.cancel("x")
 			w.finish("x", "C")
 		}},
-		"a job is told to be removed, and runs": {Linearizing, func(w *world) {
+		"a job is told to be removed, and runs": {linearizing, func(w *world) {
 			w.enqueue("x", 0)
 			w.told("remove", "x", life.Waiting)
 			w.claim("x", "n1-a")
 			w.finish("x", "C")
 		}},
-		"a job is told to be unknown while it waits": {Linearizing, func(w *world) {
+		"a job is told to be unknown while it waits": {linearizing, func(w *world) {
 			w.chosen("x")
 			w.pass(time.Second)
 			w.call("cancel", "x", history.Fail, func(op *history.Op) { op.Chosen, op.Error = true, "cancel in queue q: "+noJob })
@@ -210,27 +210,27 @@ func TestWhatAnOperatorWasToldMustBeTrue(t *testing.T) {
 			w.claim("x", "n1-a")
 			w.finish("x", "C")
 		}},
-		"nobody cancelled it": {Linearizing, func(w *world) {
+		"nobody cancelled it": {linearizing, func(w *world) {
 			w.enqueue("x", 0)
 			w.cancelled("x")
 		}},
-		"nobody removed it": {Linearizing, func(w *world) {
+		"nobody removed it": {linearizing, func(w *world) {
 			w.enqueue("x", 0)
 			w.removed("x")
 		}},
-		"a purge was over long before": {Linearizing, func(w *world) {
+		"a purge was over long before": {linearizing, func(w *world) {
 			w.enqueue("x", 0)
 			w.call("purge", "", history.OK, nil)
 			w.pass(time.Second)
 			w.removed("x")
 		}},
-		"a queue is told to be paused, and the log does not know": {Linearizing, func(w *world) {
+		"a queue is told to be paused, and the log does not know": {linearizing, func(w *world) {
 			w.enqueue("x", 0)
 			w.call("pause", "", history.OK, nil)
 			w.claim("x", "n1-a")
 			w.finish("x", "C")
 		}},
-		"a job is claimed while its queue is paused": {Held, func(w *world) {
+		"a job is claimed while its queue is paused": {held, func(w *world) {
 			w.enqueue("x", 0)
 			w.call("pause", "", history.OK, nil)
 			w.step("q", "pause", "op", history.Move{What: history.Pause})

@@ -79,7 +79,7 @@ func (j *judge) checkSilentWorkers() {
 		if !j.leaseExpired(a) {
 			continue
 		}
-		j.checked(Condemned, 1)
+		j.checked(condemned, 1)
 		worker := workers[a]
 		_, culprit := j.causeOfSilence(a, worker)
 		// The node may have died before the worker got the job.
@@ -87,7 +87,7 @@ func (j *judge) checkSilentWorkers() {
 			culprit = j.faults.causeOfDeath(a.session, j.bornAt(a.session), j.at(history.Step{US: a.end.us, T: never - clockSlop}))
 		}
 		if culprit == nil && (worker != "" || !j.pollTimedOut(a)) {
-			j.violated(Condemned, "the lease of %s with fence %d expired, but no fault had killed or stopped its worker", a.key, a.fence)
+			j.violated(condemned, "the lease of %s with fence %d expired, but no fault had killed or stopped its worker", a.key, a.fence)
 		}
 	}
 }
@@ -125,9 +125,9 @@ func (j *judge) checkDurable() {
 		if a == nil || a.end == nil || r.Worker == "" {
 			continue
 		}
-		j.checked(Condemned, 1)
+		j.checked(condemned, 1)
 		if taken := a.end.verb == "" || a.end.verb == "L" && !a.end.pulled; taken && !j.faults.lossBefore(j.at(history.Step{US: a.end.us, T: never})) {
-			j.violated(Condemned, "%s had a durable lease of %s with fence %d, and lost it with its node %s", r.Worker, a.key, a.fence, r.Node)
+			j.violated(condemned, "%s had a durable lease of %s with fence %d, and lost it with its node %s", r.Worker, a.key, a.fence, r.Node)
 		}
 	}
 }
@@ -149,30 +149,30 @@ func (j *judge) causeOfSilence(a *attempt, worker string) (string, *fault) {
 func (j *judge) countPulls(have map[string]int) {
 	for _, a := range j.log.attempts {
 		if j.leaseExpired(a) {
-			have[ExpiredLeases]++
+			have[expiredLeases]++
 		}
 		switch us, over := j.log.over[a.session]; {
 		case !over || a.end == nil || !j.later(a.end.us, us):
 		case j.leaseExpired(a):
-			have[OrphansExpired]++
+			have[orphansExpired]++
 		case a.end.pulled && a.end.verb == "C":
-			have[OrphansDone]++
+			have[orphansDone]++
 		}
 	}
 	for _, m := range j.h.Marks {
 		switch {
 		case m.E != history.Answer:
 		case m.Status == "lost" && !m.Again && !j.log.removed[key{m.Queue, m.ID}]:
-			have[LostLeases]++
+			have[lostLeases]++
 		case m.Status == "ok" && m.Via != m.Node:
-			have[Elsewhere]++
+			have[elsewhere]++
 		}
 	}
 	for _, b := range j.faults.all {
 		h := b.hits[0]
 		cut := func(r *run) bool { return r.Worker == h.Target && r.PID == h.PID && r.ended == 0 }
 		if h.Signal == "KILL" && slices.ContainsFunc(j.runs.all, cut) {
-			have[WorkerKills]++
+			have[workerKills]++
 		}
 	}
 }

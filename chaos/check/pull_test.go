@@ -46,7 +46,7 @@ func newPullStory() (s pullStory) {
 	w.pass(time.Second)
 	answer(first, "lost")
 	s.History, s.counted, s.late = w.history(), &w.h.Marks[3], &w.h.Marks[5]
-	s.Run.Needs = map[string]int{ExpiredLeases: 1, LostLeases: 1}
+	s.Run.Needs = map[string]int{expiredLeases: 1, lostLeases: 1}
 	return s
 }
 
@@ -57,7 +57,7 @@ func (s pullStory) timeOut(node string, after time.Duration) {
 	timeout := history.Mark{E: "timeout", Node: node, Worker: "w1", Sent: sent, T: sent + time.Second.Microseconds()}
 	s.Marks = append([]history.Mark{timeout}, s.Marks[1:4]...)
 	s.stop.Aim = "node"
-	delete(s.Run.Needs, LostLeases)
+	delete(s.Run.Needs, lostLeases)
 }
 
 func TestAPollMayArriveAfterTheCutInWhichItTimedOut(t *testing.T) {

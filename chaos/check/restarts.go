@@ -65,17 +65,17 @@ func (j *judge) checkRestartsWhileFull(from, to int64) {
 		}
 		for _, h := range b.hits {
 			if j.startsWithin(h, to) {
-				j.events[FullStarts]++
+				j.events[fullStarts]++
 			} else if j.isAlone(b, to) {
-				j.violated(Full, "%s was restarted while Redis was full (fault %d), and asked for no job until it had memory again", h.Target, b.n)
+				j.violated(full, "%s was restarted while Redis was full (fault %d), and asked for no job until it had memory again", h.Target, b.n)
 			}
 			if !h.Sweeper {
 				continue
 			}
 			if slices.ContainsFunc(j.log.terms, func(next term) bool { return next.t > h.T && next.t < to }) {
-				j.events[FullElections]++
+				j.events[fullElections]++
 			} else if j.isAlone(b, to) {
-				j.violated(Full, "the sweeper was stopped while Redis was full (fault %d), and no node replaced it until Redis had memory again", b.n)
+				j.violated(full, "the sweeper was stopped while Redis was full (fault %d), and no node replaced it until Redis had memory again", b.n)
 			}
 		}
 	}

@@ -89,7 +89,7 @@ func TestNodesMustRestartOnAFullRedis(t *testing.T) {
 			}
 			w.pass(20 * time.Second)
 			for _, rule := range Judge(w.history()).Invariants {
-				if rule.Name == Full && rule.Count != tt.want {
+				if rule.Name == full && rule.Count != tt.want {
 					t.Errorf("%d violations, want %d: %q", rule.Count, tt.want, rule.Details)
 				}
 			}

@@ -15,7 +15,7 @@ import (
 // job works through numbered items, and after each item saves a cursor: the number of the next item.
 //
 // Suppose that a job has saved cursor 7, does item 7, and its node is killed before the next save. The next attempt
-// must load 7, and so repeats exactly one item. The rule Resume checks that no job loads an older cursor, skips an
+// must load 7, and so repeats exactly one item. The rule "resume" checks that no job loads an older cursor, skips an
 // item, or repeats more than that. It also checks that no saved values are left in Redis after a job has completed.
 
 // savedLog is what the log says about the cursors of jobs. Each job of a run saves only one value.
@@ -54,11 +54,11 @@ func (j *judge) checkResume() {
 		}
 		switch {
 		case m.E == history.Loaded:
-			j.checked(Resume, 1)
+			j.checked(resume, 1)
 			if items[a.key] = m.Items; !isCursor(log.atClaim[a], m.Item) {
-				j.violated(Resume, "%s loaded cursor %d with fence %d, which is not its last saved one", a.key, m.Item, a.fence)
+				j.violated(resume, "%s loaded cursor %d with fence %d, which is not its last saved one", a.key, m.Item, a.fence)
 			}
-			j.events[ResumedJobs] += min(m.Item, 1)
+			j.events[resumedJobs] += min(m.Item, 1)
 		case m.E == history.ItemDone:
 			if done[a.key] == nil {
 				done[a.key] = map[int]int{}
@@ -67,9 +67,9 @@ func (j *judge) checkResume() {
 				unsaved[a]++
 			}
 		case m.E == history.Saved && m.Status == "lost":
-			j.events[RefusedSaves]++
+			j.events[refusedSaves]++
 		case m.E == history.Saved && !log.has(a, m.Item):
-			j.violated(Resume, "%s was told that cursor %d of fence %d is saved, but the log has no such save", a.key, m.Item, a.fence)
+			j.violated(resume, "%s was told that cursor %d of fence %d is saved, but the log has no such save", a.key, m.Item, a.fence)
 		}
 	}
 	j.checkItems(items, done)
@@ -91,15 +91,15 @@ func (j *judge) readSaves() savedLog {
 			if m.What != history.SaveValue {
 				continue
 			}
-			j.checked(Resume, 1)
+			j.checked(resume, 1)
 			if before := log.saves[a]; len(before) > 0 && before[len(before)-1].Number >= m.Number {
-				j.violated(Resume, "%s stored save %d of fence %d after save %d", k, m.Number, m.Fence, before[len(before)-1].Number)
+				j.violated(resume, "%s stored save %d of fence %d after save %d", k, m.Number, m.Fence, before[len(before)-1].Number)
 			}
 			if (m.Verb == history.NewValue) != (m.Sum != last[k]) {
-				j.violated(Resume, "%s went from checksum %q to %q, and that counted as %s", k, last[k], m.Sum, m.Verb)
+				j.violated(resume, "%s went from checksum %q to %q, and that counted as %s", k, last[k], m.Sum, m.Verb)
 			}
 			log.saves[a], last[k] = append(log.saves[a], m), m.Sum
-			j.events[Saves]++
+			j.events[saves]++
 		}
 	}
 	return log
@@ -107,15 +107,15 @@ func (j *judge) readSaves() savedLog {
 
 // checkItems checks that each job did all its items, and counts the repeats.
 func (j *judge) checkItems(items map[key]int, done map[key]map[int]int) {
-	j.v.Measures[ItemsRepeated] = 0
+	j.v.Measures[itemsRepeated] = 0
 	for _, k := range sorted(items) {
-		j.checked(Resume, items[k])
+		j.checked(resume, items[k])
 		for item := range items[k] {
 			if done[k][item] == 0 {
-				j.violated(Resume, "%s never did item %d of %d", k, item, items[k])
+				j.violated(resume, "%s never did item %d of %d", k, item, items[k])
 				break
 			}
-			j.v.Measures[ItemsRepeated] += float64(done[k][item] - 1)
+			j.v.Measures[itemsRepeated] += float64(done[k][item] - 1)
 		}
 	}
 }
@@ -133,9 +133,9 @@ func (j *judge) checkUnsaved(log savedLog, unsaved map[*attempt]int) {
 		taken := a.end.verb == "" || j.leaseExpired(a) || released && !a.end.pulled && (r.Worker != "" || r.cause == "session lost")
 		switch n := unsaved[a]; {
 		case n > 1 || n == 1 && !taken:
-			j.violated(Resume, "%s did %d items with fence %d that it did not save, and that attempt ended with verb %q", a.key, n, a.fence, a.end.verb)
+			j.violated(resume, "%s did %d items with fence %d that it did not save, and that attempt ended with verb %q", a.key, n, a.fence, a.end.verb)
 		case released && !taken && len(log.saves[a]) > 0:
-			j.events[MovedJobs]++
+			j.events[movedJobs]++
 		}
 	}
 }
@@ -150,7 +150,7 @@ func (j *judge) checkSavedAtRest(savers map[key]int) {
 		q := j.h.Final.Queues[name]
 		for _, id := range q.Saved {
 			if !slices.Contains(q.Places[life.Dead], id) {
-				j.violated(Resume, "%s/%s has ended, and its values are left", name, id)
+				j.violated(resume, "%s/%s has ended, and its values are left", name, id)
 			}
 		}
 		for _, id := range q.Places[life.Dead] {
@@ -160,12 +160,12 @@ func (j *judge) checkSavedAtRest(savers map[key]int) {
 			}
 			all, want := j.log.byJob[k], j.log.space.Queue(name).Job(id).Stalls
 			if _, rest, _ := strings.Cut(q.Tries[id], " "); spentOf(rest) != want {
-				j.violated(Resume, "%s counts %d crashes, but %d came after its last new value", k, spentOf(rest), want)
+				j.violated(resume, "%s counts %d crashes, but %d came after its last new value", k, spentOf(rest), want)
 			}
 			if want > 0 {
-				j.events[CrashesKept]++
+				j.events[crashesKept]++
 			} else if j.crashes(all[len(all)-1]) > 0 {
-				j.events[CrashesReset]++
+				j.events[crashesReset]++
 			}
 		}
 	}

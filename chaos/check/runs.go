@@ -124,19 +124,19 @@ func (j *judge) checkClaim(r *run) {
 		j.violated(Settlement, "%s ran on %s, but %s had claimed it", r.key(), r.Node, a.session)
 	}
 	if r.Attempt != a.spent+1 {
-		j.violated(Attempts, "%s ran as attempt %d after %d attempts spent", r.key(), r.Attempt, a.spent)
+		j.violated(attempts, "%s ran as attempt %d after %d attempts spent", r.key(), r.Attempt, a.spent)
 	}
 	if r.outcome == "cut" && (r.cause == "shutdown" || r.cause == "session lost") && a.end != nil && (a.end.verb == "R" || a.end.verb == "D") {
-		j.violated(Graceful, "%s was cut short by its node (%s), and that spent an attempt", r.key(), r.cause)
+		j.violated(graceful, "%s was cut short by its node (%s), and that spent an attempt", r.key(), r.cause)
 		j.v.Measures[SpentGraceful]++
 	}
 }
 
 // checkPayload checks the checksum of a run's payload, and the call that the payload names.
 func (j *judge) checkPayload(r *run) {
-	j.checked(Payload, 1)
+	j.checked(payload, 1)
 	if strings.HasPrefix(r.Sum, "bad: ") {
-		j.violated(Payload, "%s arrived on %s as %s", r.key(), r.Node, r.Sum)
+		j.violated(payload, "%s arrived on %s as %s", r.key(), r.Node, r.Sum)
 		return
 	}
 	c := j.calls.byOp[r.Op]
@@ -145,7 +145,7 @@ func (j *judge) checkPayload(r *run) {
 		j.violated(Phantom, "%s ran for call %q, which nobody made", r.key(), r.Op)
 		return
 	case c.Sum != "" && r.Sum != "" && c.Sum != r.Sum && !j.calls.setsPayload(r.ID, r.Sum):
-		j.violated(Payload, "%s arrived on %s with checksum %s, but call %s sent %s", r.key(), r.Node, r.Sum, c, c.Sum)
+		j.violated(payload, "%s arrived on %s with checksum %s, but call %s sent %s", r.key(), r.Node, r.Sum, c, c.Sum)
 	}
 	here := j.log.stored[r.key()]
 	switch other := j.runs.maker[r.key()]; {
@@ -188,10 +188,10 @@ func (j *judge) checkStoredPayloads() {
 			if len(made) == 0 || j.calls.setsPayload(id, sum) {
 				continue
 			}
-			j.checked(Payload, 1)
+			j.checked(payload, 1)
 			replaced := func(c *call) bool { return c.Sum == sum && c.mayReplace(made[0]) }
 			if !slices.ContainsFunc(made, func(c *call) bool { return c.Sum == sum || c.Sum == "" }) && !slices.ContainsFunc(j.calls.all, replaced) {
-				j.violated(Payload, "%s/%s is kept with checksum %s, but call %s sent %s", name, id, sum, made[0], made[0].Sum)
+				j.violated(payload, "%s/%s is kept with checksum %s, but call %s sent %s", name, id, sum, made[0], made[0].Sum)
 			}
 		}
 	}
@@ -213,10 +213,10 @@ func (j *judge) checkConcurrency() {
 			running[p]--
 			continue
 		}
-		j.checked(Slots, 1)
+		j.checked(slots, 1)
 		if running[p]++; running[p] > most && !told[p] {
 			told[p] = true
-			j.violated(Slots, "%s (process %d) ran %d handlers at once, with %d workers", p.node, m.PID, running[p], most)
+			j.violated(slots, "%s (process %d) ran %d handlers at once, with %d workers", p.node, m.PID, running[p], most)
 		}
 	}
 }
@@ -227,7 +227,7 @@ func (j *judge) checkDuplicates() {
 	var all []Duplicate
 	for _, k := range sorted(j.runs.byJob) {
 		list := j.runs.byJob[k]
-		j.checked(Duplicated, len(list))
+		j.checked(duplicated, len(list))
 		if d := j.duplicate(k, list); d != nil {
 			all = append(all, *d)
 		}
@@ -286,7 +286,7 @@ func (j *judge) duplicate(k key, list []*run) *Duplicate {
 	}
 	if unexplained != "" {
 		d.Cause, d.Fault = "", 0
-		j.violated(Duplicated, "%s", unexplained)
+		j.violated(duplicated, "%s", unexplained)
 	}
 	return d
 }

@@ -38,21 +38,21 @@ func (j *judge) checkDeadSessions() {
 		if j.afterRun(c.t) {
 			continue
 		}
-		j.checked(Condemned, 1)
+		j.checked(condemned, 1)
 		if j.faults.causeOfDeath(c.session, j.bornAt(c.session), c.t) == nil {
 			j.v.Measures[Unexplained]++
-			j.violated(Condemned, "%s was declared dead, but no fault had killed, stopped or cut it off", c.session)
+			j.violated(condemned, "%s was declared dead, but no fault had killed, stopped or cut it off", c.session)
 		}
 	}
 	for _, c := range j.log.gone {
 		if j.afterRun(c.t) {
 			continue
 		}
-		j.checked(Condemned, 1)
+		j.checked(condemned, 1)
 		if us, over := j.log.over[c.session]; !over || j.later(us, c.us) {
 			// In an unfinished run, or after lost writes, the session's end may be missing from the log.
 			if j.h.Final != nil && !j.faults.lossBefore(c.t) {
-				j.violated(Condemned, "%s was marked gone in %s, but it had not left or been declared dead", c.session, c.queue)
+				j.violated(condemned, "%s was marked gone in %s, but it had not left or been declared dead", c.session, c.queue)
 			}
 		}
 	}
@@ -72,13 +72,13 @@ func (j *judge) checkGracefulStops() {
 			if h.Signal != "TERM" || h.Session == "" {
 				continue
 			}
-			j.checked(Graceful, 1)
+			j.checked(graceful, 1)
 			if b.unhealthy || j.disturbed(b, h) {
 				continue
 			}
 			for _, a := range taken[h.Session] {
 				j.v.Measures[SpentGraceful]++
-				j.violated(Graceful, "%s was stopped by SIGTERM (fault %d), and %s was not handed back", h.Session, b.n, a.key)
+				j.violated(graceful, "%s was stopped by SIGTERM (fault %d), and %s was not handed back", h.Session, b.n, a.key)
 			}
 		}
 	}
@@ -116,10 +116,10 @@ func (j *judge) checkFullRedis() {
 		if to == never || j.faults.during(from, to, func(o *fault) bool { return o != b && harmsRedis(o) }) != nil {
 			continue
 		}
-		j.checked(Full, 1)
+		j.checked(full, 1)
 		j.checkRestartsWhileFull(from, to)
 		if ended, stuck := j.unsettled(from, to); 10*stuck > ended {
-			j.notInLog(Full, "Redis was full for %d ms (fault %d): of %d handlers that ended, %d could not be settled until it had memory again",
+			j.notInLog(full, "Redis was full for %d ms (fault %d): of %d handlers that ended, %d could not be settled until it had memory again",
 				(to-from)/1000, b.n, ended, stuck)
 		}
 	}
@@ -197,17 +197,17 @@ func (j *judge) countChecks() {
 	}
 	settled := r.n[history.Settle]
 	j.checked(Settlement, len(r.attempts)+settled+r.n[history.Stale])
-	j.checked(Attempts, len(r.attempts)+settled+len(r.reclaims))
-	j.checked(FinalState, r.ends)
-	j.checked(Held, len(r.attempts))
-	j.checked(Cancelling, settled+len(r.reclaims))
-	j.checked(Early, len(r.attempts)+r.n[history.Promote])
+	j.checked(attempts, len(r.attempts)+settled+len(r.reclaims))
+	j.checked(finalState, r.ends)
+	j.checked(held, len(r.attempts))
+	j.checked(cancelling, settled+len(r.reclaims))
+	j.checked(early, len(r.attempts)+r.n[history.Promote])
 	j.checked(Epoch, len(r.epochs)+len(r.obeyed))
-	j.checked(Gone, len(r.attempts)+len(r.reclaims))
-	j.checked(Graceful, r.n["settle L"])
+	j.checked(gone, len(r.attempts)+len(r.reclaims))
+	j.checked(graceful, r.n["settle L"])
 	for _, s := range j.h.Steps {
 		if s.Turn != 0 {
-			j.checked(Turns, 1)
+			j.checked(turns, 1)
 		}
 	}
 }

@@ -7,7 +7,7 @@ import (
 
 // A job can wait for a signal, such as an approval, and is delayed ("snoozed") until the signal comes or a deadline
 // passes. Chaos runs send signals just when the wait begins or ends, and repeat or interrupt the calls. The rule
-// Signals checks that each wait keeps its first deadline and gets exactly one outcome, that handler and sender are
+// "signals" checks that each wait keeps its first deadline and gets exactly one outcome, that handler and sender are
 // both told that outcome, and that no job keeps sleeping after its signal has come.
 
 // longestWake is how long, in µs, a job may stay delayed after its signal has come.
@@ -35,19 +35,19 @@ func (j *judge) checkSignals() {
 	}
 	for _, k := range sorted(waits) {
 		if waits[k].since > 0 {
-			j.violated(Signals, "%s has its signal, and stayed delayed", k)
+			j.violated(signals, "%s has its signal, and stayed delayed", k)
 		}
 	}
 	wentOn := map[key]bool{}
 	for _, m := range j.h.Marks {
 		if k := (key{m.Queue, m.ID}); m.E == history.Signalled {
-			j.checked(Signals, 1)
+			j.checked(signals, 1)
 			if wentOn[k] = true; m.Status != waits[k].outcome {
-				j.violated(Signals, "%s went on with outcome %q, but the log has %q", k, m.Status, waits[k].outcome)
+				j.violated(signals, "%s went on with outcome %q, but the log has %q", k, m.Status, waits[k].outcome)
 			}
 		}
 	}
-	j.events[EndedWaits] = len(wentOn)
+	j.events[endedWaits] = len(wentOn)
 	for _, c := range j.calls.all {
 		if c.Verb == history.Signal {
 			j.checkSender(c, waits[c.key()].outcome)
@@ -61,8 +61,8 @@ func (j *judge) followWait(k key, w wait, s history.Step, m history.Move) wait {
 	case m.What == history.Wait && w.deadline == 0:
 		w.deadline = m.Due
 	case m.What == history.Wait:
-		if j.events[RepeatedWaits]++; m.Due != w.deadline {
-			j.violated(Signals, "%s waited again, and its deadline moved by %d ms", k, m.Due-w.deadline)
+		if j.events[repeatedWaits]++; m.Due != w.deadline {
+			j.violated(signals, "%s waited again, and its deadline moved by %d ms", k, m.Due-w.deadline)
 		}
 	case m.What == history.Signal:
 		j.checkOutcome(k, w, s, m)
@@ -70,10 +70,10 @@ func (j *judge) followWait(k key, w wait, s history.Step, m history.Move) wait {
 	case m.To != "":
 		w.snoozed = m.What == history.Settle && m.Verb == "S" && m.To == life.Delayed
 		if w.since > 0 && s.US-w.since > longestWake && !j.machineFailedBefore(s, s.US-w.since) {
-			j.violated(Signals, "%s stayed delayed for %d ms with its signal", k, (s.US-w.since)/1000)
+			j.violated(signals, "%s stayed delayed for %d ms with its signal", k, (s.US-w.since)/1000)
 		}
 		if w.since = 0; m.What == history.Settle && m.Verb == "S" && w.outcome == history.Came {
-			j.events[RacingSignals]++
+			j.events[racingSignals]++
 		}
 	}
 	if w.snoozed && w.outcome == history.Came && w.since == 0 {
@@ -83,25 +83,25 @@ func (j *judge) followWait(k key, w wait, s history.Step, m history.Move) wait {
 }
 
 func (j *judge) checkOutcome(k key, w wait, s history.Step, m history.Move) {
-	j.checked(Signals, 1)
+	j.checked(signals, 1)
 	switch {
 	case w.outcome != "":
-		j.violated(Signals, "%s got outcome %s after %s", k, m.Verb, w.outcome)
+		j.violated(signals, "%s got outcome %s after %s", k, m.Verb, w.outcome)
 	case m.Verb == history.TimedOut && (w.deadline == 0 || s.US/1000 < w.deadline):
-		j.violated(Signals, "the wait of %s timed out before its deadline", k)
+		j.violated(signals, "the wait of %s timed out before its deadline", k)
 	case m.Verb == history.Came && w.snoozed:
-		j.events[WakingSignals]++
+		j.events[wakingSignals]++
 	}
 }
 
 // checkSender compares the reply that the sender of a signal got with the outcome of the wait. A success means that
 // the signal came in time, and the error "exists" means that the wait had timed out.
 func (j *judge) checkSender(c *call, outcome string) {
-	j.checked(Signals, 1)
+	j.checked(signals, 1)
 	switch {
 	case c.phase == history.OK && outcome != history.Came, c.err == exists && outcome != history.TimedOut:
-		j.violated(Signals, "the signal of %s for %s ended as %s %s, but the log has outcome %q", c, c.key(), c.phase, c.err, outcome)
+		j.violated(signals, "the signal of %s for %s ended as %s %s, but the log has outcome %q", c, c.key(), c.phase, c.err, outcome)
 	case c.err == exists:
-		j.events[LateSignals]++
+		j.events[lateSignals]++
 	}
 }

@@ -24,14 +24,14 @@ const silentPoll = 15 * second
 // start may be late by silentPoll plus mostLate, so by 20 s.
 func (j *judge) checkLines() {
 	for _, tick := range j.h.LineTicks {
-		j.checked(Ticks, 1)
+		j.checked(ticks, 1)
 		into := (tick.T - j.h.Run.Begin) / second
 		switch {
 		case j.missedItsAgent(tick):
 		case len(tick.Starts) != 1 || tick.State != string(queue.Completed):
-			j.violated(Ticks, "the line %s was due %d s into the run, started %d times, and its job is %q", tick.Line, into, len(tick.Starts), tick.State)
+			j.violated(ticks, "the line %s was due %d s into the run, started %d times, and its job is %q", tick.Line, into, len(tick.Starts), tick.State)
 		case tick.Starts[0] < tick.T:
-			j.violated(Ticks, "the line %s started before its tick, %d s into the run", tick.Line, into)
+			j.violated(ticks, "the line %s started before its tick, %d s into the run", tick.Line, into)
 		default:
 			j.countMinute(evidence.MinutesWithLines, tick.T)
 			j.checkLateness("the line "+tick.Line, min(tick.T+silentPoll, tick.Starts[0]), tick.Starts[0])

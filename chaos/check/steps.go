@@ -8,7 +8,7 @@ import (
 )
 
 // In a flow, a step must not start before the steps that it waits for have ended as its "when" requires: completed,
-// failed, or ended in any way. The rule Steps checks that at the start of each step's first job. It uses only the
+// failed, or ended in any way. The rule "steps" checks that at the start of each step's first job. It uses only the
 // handlers' ledgers and the log, and not Kelpie's own record of the flow, because a bug could make that record
 // wrong too.
 //
@@ -23,12 +23,12 @@ func (f *flow) checkStart(s history.FlowStep) {
 	if len(all) == 0 {
 		return
 	}
-	f.checked(Steps, 1)
+	f.checked(steps, 1)
 	switch first := all[0]; {
 	case !f.ready(s, first.T):
-		f.violated(Steps, "%s started as job %s of %s, but its step needs %v %s", first.key(), first.Flow.Name, f.start.ID, s.After, s.When)
+		f.violated(steps, "%s started as job %s of %s, but its step needs %v %s", first.key(), first.Flow.Name, f.start.ID, s.After, s.When)
 	case len(f.cancel) > 0 && f.cancel[0].phase == history.OK && !f.lossy && !f.ready(s, f.cancel[0].ended):
-		f.violated(Steps, "%s, step %s became ready after the cancel, and started", f.start.ID, s.Name)
+		f.violated(steps, "%s, step %s became ready after the cancel, and started", f.start.ID, s.Name)
 	}
 }
 

@@ -18,7 +18,7 @@ type tick struct {
 // checkTicks checks that each tick of the run made a job that ran, and that schedules made no other jobs. The model
 // in package life finds ticks that fired twice or early.
 func (j *judge) checkTicks() {
-	j.checked(Ticks, j.log.n[history.Fire])
+	j.checked(ticks, j.log.n[history.Fire])
 	jobs := map[tick]key{}
 	for _, k := range sorted(j.log.stored) {
 		t, fired := j.log.ticks[k]
@@ -26,7 +26,7 @@ func (j *judge) checkTicks() {
 			jobs[t] = k
 		}
 		if c := j.runs.maker[k]; c != nil && c.Schedule != t.schedule || t.due%tickEvery != 0 {
-			j.violated(Ticks, "%s belongs to no tick of its schedule", k)
+			j.violated(ticks, "%s belongs to no tick of its schedule", k)
 		}
 	}
 	for _, c := range j.calls.all {
@@ -34,14 +34,14 @@ func (j *judge) checkTicks() {
 			continue
 		}
 		if j.h.Final == nil || !j.h.Final.Settled {
-			j.undecided(Ticks, "the run ended before its jobs did")
+			j.undecided(ticks, "the run ended before its jobs did")
 			return
 		}
 		for due := j.h.Run.FirstTick; due <= j.h.Run.LastTick; due += tickEvery {
 			if k, fired := jobs[tick{c.Schedule, due}]; !fired && !j.h.Run.Settings.Work.MayMissTicks {
-				j.violated(Ticks, "tick %d of %s made no job", due, c.Schedule)
+				j.violated(ticks, "tick %d of %s made no job", due, c.Schedule)
 			} else if fired && len(j.runs.byJob[k]) == 0 {
-				j.violated(Ticks, "tick %d of %s made %s, which never ran", due, c.Schedule, k)
+				j.violated(ticks, "tick %d of %s made %s, which never ran", due, c.Schedule, k)
 			}
 		}
 	}

@@ -51,7 +51,7 @@ func (c *call) mayReplace(other *call) bool {
 // have ended.
 func (j *judge) checkUnique() {
 	n := j.log.n
-	j.checked(Unique, n[history.TakeKey]+n[history.Duplicate]+n[history.Rewrite]+n[history.Release])
+	j.checked(unique, n[history.TakeKey]+n[history.Duplicate]+n[history.Rewrite]+n[history.Release])
 	for _, c := range j.calls.all {
 		if c.Unique != "" && c.ID != "" {
 			j.checkUniqueCall(c)
@@ -64,7 +64,7 @@ func (j *judge) checkUnique() {
 	for _, name := range slices.Sorted(maps.Keys(f.Queues)) {
 		left := f.Queues[name].Keys
 		for _, hash := range slices.Sorted(maps.Keys(left)) {
-			j.violated(Unique, "queue %s still has key %s (%s) after all jobs have ended", name, hash, left[hash])
+			j.violated(unique, "queue %s still has key %s (%s) after all jobs have ended", name, hash, left[hash])
 		}
 	}
 }
@@ -75,14 +75,14 @@ func (j *judge) checkUniqueCall(c *call) {
 	lost, _ := j.faults.lossAfter(c.T)
 	switch made := j.calls.made[k]; {
 	case stored && use.hash == "":
-		j.violated(Unique, "%s was stored for %s without its key %s", k, c, c.Unique)
+		j.violated(unique, "%s was stored for %s without its key %s", k, c, c.Unique)
 	case stored && use.beside != "" && c.OnDuplicate == history.Refuse:
-		j.violated(Unique, "%s was stored for %s while %s ran with the same key", k, c, use.beside)
+		j.violated(unique, "%s was stored for %s while %s ran with the same key", k, c, use.beside)
 	case len(made) > 0 && made[0].Unique != c.Unique:
-		j.violated(Unique, "%s was told that %s has key %s, but its key is %q", c, k, c.Unique, made[0].Unique)
+		j.violated(unique, "%s was told that %s has key %s, but its key is %q", c, k, c.Unique, made[0].Unique)
 	case lost != nil || j.h.Final == nil: // the log may lack the call
 	case c.err == history.Duplicate && use.refused == 0:
-		j.violated(Unique, "%s was refused as a duplicate of %s, but that is not in the log", c, k)
+		j.violated(unique, "%s was refused as a duplicate of %s, but that is not in the log", c, k)
 	case c.Verb == history.Rewrite:
 		j.checkReplaced(c)
 	}
@@ -95,7 +95,7 @@ func (j *judge) checkReplaced(c *call) {
 		sent := j.calls.byOp[r.Op]
 		older := sent != nil && sent.phase == history.OK && sent.ended < c.T
 		if older && r.claim != nil && j.at(history.Step{US: r.claim.us}) > c.ended+clockSlop {
-			j.violated(Unique, "%s ran with the payload of %s after %s had replaced it", c.key(), sent, c)
+			j.violated(unique, "%s ran with the payload of %s after %s had replaced it", c.key(), sent, c)
 		}
 	}
 }

@@ -118,37 +118,37 @@ const (
 	Phantom     = "phantom"
 	Place       = "place"
 	Settlement  = "settlement"
-	Attempts    = "attempts"
-	FinalState  = "final"
-	Early       = "early"
-	Slots       = "slots"
+	attempts    = "attempts"
+	finalState  = "final"
+	early       = "early"
+	slots       = "slots"
 	Epoch       = "epoch"
-	Turns       = "turns"
-	Gone        = "gone"
-	Condemned   = "condemned"
-	Graceful    = "graceful"
-	Payload     = "payload"
-	Counters    = "counters"
-	Settled     = "settled"
-	Duplicated  = "duplicates"
-	Full        = "full"
-	Held        = "hold"
-	Cancelling  = "cancelled"
-	Unique      = "unique"
-	Ticks       = "ticks"
-	Once        = "once"
-	Linearizing = "unknown"
-	Breaker     = "breaker"
-	Groups      = "groups"
-	Order       = "order"
-	Steps       = "steps"
-	Flows       = "flows"
-	Announced   = "announced"
-	Capacity    = "capacity"
-	Ahead       = "ahead"
-	Resume      = "resume"
-	Signals     = "signals"
-	Growth      = "growth"
+	turns       = "turns"
+	gone        = "gone"
+	condemned   = "condemned"
+	graceful    = "graceful"
+	payload     = "payload"
+	counters    = "counters"
+	settled     = "settled"
+	duplicated  = "duplicates"
+	full        = "full"
+	held        = "hold"
+	cancelling  = "cancelled"
+	unique      = "unique"
+	ticks       = "ticks"
+	once        = "once"
+	linearizing = "unknown"
+	breaker     = "breaker"
+	groups      = "groups"
+	order       = "order"
+	steps       = "steps"
+	flows       = "flows"
+	announced   = "announced"
+	capacity    = "capacity"
+	ahead       = "ahead"
+	resume      = "resume"
+	signals     = "signals"
+	growth      = "growth"
 )
 
 // Rules are the invariants with their sentences, in the order of a report.
@@ -157,148 +157,148 @@ var Rules = []struct{ Name, Sentence string }{
 	{Phantom, "every job was enqueued by somebody, and every run of a handler was claimed"},
 	{Place, "every id was in exactly one place, none without a body and no body without a place"},
 	{Settlement, "attempts of a job never overlapped in Redis, and only the current token settled it"},
-	{Attempts, "no job was tried when its attempts were spent, each ended attempt was counted correctly, and a node's death cost an attempt only for the job that caused it"},
-	{FinalState, "a job that had ended never moved again, unless an operator retried or removed it"},
-	{Early, "no job started before its due time by Redis's clock"},
-	{Slots, "no process ran more handlers than it has workers, and no call claimed more jobs than may run or wait there"},
+	{attempts, "no job was tried when its attempts were spent, each ended attempt was counted correctly, and a node's death cost an attempt only for the job that caused it"},
+	{finalState, "a job that had ended never moved again, unless an operator retried or removed it"},
+	{early, "no job started before its due time by Redis's clock"},
+	{slots, "no process ran more handlers than it has workers, and no call claimed more jobs than may run or wait there"},
 	{Epoch, "epochs only rose, and no queue accepted an older one than it had seen"},
-	{Turns, "the sequence numbers of each sender only rose"},
-	{Gone, "no session claimed anything after it was marked gone"},
-	{Condemned, "every session that was declared dead had been killed, stopped, cut off or replaced, so no Redis outage marked a node dead or spent an attempt"},
-	{Graceful, "graceful stops spent no attempt of a job that may run again"},
-	{Payload, "every payload arrived at its handler as it was enqueued or edited"},
-	{Counters, "the counters of each queue are equal to what its log shows"},
-	{Settled, "after the last fault all jobs ended within the time limit"},
-	{Duplicated, "every second run of an attempt, and every two runs at the same time, have a fault as their cause"},
-	{Held, "no paused queue handed out a job, and none more than its limit"},
-	{Capacity, "no producer took a queue above its capacity, no job was refused below it, and no refused job ran"},
-	{Cancelling, "every job that was cancelled while it ran ended as cancelled, and no other did"},
-	{Full, "while Redis was out of memory it stored results, nodes started, and a sweeper was elected"},
-	{Linearizing, "the replies to clients fit one order of events for each job"},
-	{Unique, "every unique key had one owner at a time, refused jobs only while it was held, and was gone at the end"},
-	{Ticks, "every tick of a schedule made exactly one job, none fired early, and each tick of a crontab ran once"},
+	{turns, "the sequence numbers of each sender only rose"},
+	{gone, "no session claimed anything after it was marked gone"},
+	{condemned, "every session that was declared dead had been killed, stopped, cut off or replaced, so no Redis outage marked a node dead or spent an attempt"},
+	{graceful, "graceful stops spent no attempt of a job that may run again"},
+	{payload, "every payload arrived at its handler as it was enqueued or edited"},
+	{counters, "the counters of each queue are equal to what its log shows"},
+	{settled, "after the last fault all jobs ended within the time limit"},
+	{duplicated, "every second run of an attempt, and every two runs at the same time, have a fault as their cause"},
+	{held, "no paused queue handed out a job, and none more than its limit"},
+	{capacity, "no producer took a queue above its capacity, no job was refused below it, and no refused job ran"},
+	{cancelling, "every job that was cancelled while it ran ended as cancelled, and no other did"},
+	{full, "while Redis was out of memory it stored results, nodes started, and a sweeper was elected"},
+	{linearizing, "the replies to clients fit one order of events for each job"},
+	{unique, "every unique key had one owner at a time, refused jobs only while it was held, and was gone at the end"},
+	{ticks, "every tick of a schedule made exactly one job, none fired early, and each tick of a crontab ran once"},
 	{crontabRule, "no tick of a crontab ran twice or early, each tick succeeded, was skipped behind a run or was reported, and no all-clear came without a success"},
 	{toldRule, "while a queue stood still, a kind only failed, Redis refused jobs or a schedule had lost ticks, kelpie top had a problem that named it"},
 	{quietRule, "kelpie top had no false problem in a run without faults, in rolling restarts, or in a soak"},
-	{Once, "a job with one attempt started at most once, unless its handler or an operator asked for another start, or Redis lost writes"},
-	{Breaker, "a node that failed or crashed left jobs to the others until it was healed, no other node was named, and at least half of the nodes kept claiming"},
-	{Groups, "no job started above a rate or the limit of its group, or while its group was held or paused, and no key of groups was left"},
-	{Order, "the jobs of a group started by priority and arrival, and an ordered job had its group to itself until it had ended"},
-	{Steps, "no step of a flow started before the steps that it waits for had ended as it requires, or after a cancel"},
-	{Flows, "every flow ended, and each step counted each of its jobs once, as it ended in its queue"},
-	{Announced, "the nodes reported a loss of data only if Redis lost writes, and each loss once where the scenario requires it"},
-	{Ahead, "no node or pull worker got a job ahead that had only one attempt left, a crash, a group, or a queue with a limit or a rate, and no job that was given back also ran"},
-	{Resume, "every job loaded its last saved value and skipped no item, repeated one only after a fault, and left no value behind"},
-	{Signals, "every wait had one deadline and one outcome, and no job stayed delayed for more than 2 s with its signal"},
+	{once, "a job with one attempt started at most once, unless its handler or an operator asked for another start, or Redis lost writes"},
+	{breaker, "a node that failed or crashed left jobs to the others until it was healed, no other node was named, and at least half of the nodes kept claiming"},
+	{groups, "no job started above a rate or the limit of its group, or while its group was held or paused, and no key of groups was left"},
+	{order, "the jobs of a group started by priority and arrival, and an ordered job had its group to itself until it had ended"},
+	{steps, "no step of a flow started before the steps that it waits for had ended as it requires, or after a cancel"},
+	{flows, "every flow ended, and each step counted each of its jobs once, as it ended in its queue"},
+	{announced, "the nodes reported a loss of data only if Redis lost writes, and each loss once where the scenario requires it"},
+	{ahead, "no node or pull worker got a job ahead that had only one attempt left, a crash, a group, or a queue with a limit or a rate, and no job that was given back also ran"},
+	{resume, "every job loaded its last saved value and skipped no item, repeated one only after a fault, and left no value behind"},
+	{signals, "every wait had one deadline and one outcome, and no job stayed delayed for more than 2 s with its signal"},
 	{edited, "every job that left its queue arrived once, none was in two queues, and each ran with the values of its last edit"},
 	{followed, "every follower ended with the text of the last attempt, or was told what is missing"},
-	{Growth, "in a soak, neither the memory and keys of Redis nor the memory, goroutines, files and metric series of a node kept growing"},
+	{growth, "in a soak, neither the memory and keys of Redis nor the memory, goroutines, files and metric series of a node kept growing"},
 	{sickRule, "a sick machine was named with its cause and replaced in time, the advice worked, no healthy one was blamed or stopped, and a slower replica kept up"},
 	{healthy, "in a soak no healthy job with three attempts died, and none that nothing held was over 5 s late"},
 }
 
 // Names of the events that a scenario can require, see Coverage.
 const (
-	Struck        = "faults"                 // planned faults that hit a target
+	struck        = "faults"                 // planned faults that hit a target
 	KillsMidJob   = "kills mid-job"          // kill -9 of a node that held jobs
-	SweeperKills  = "sweeper kills"          // kill -9 of the node that was the sweeper
-	StopsMidJob   = "graceful stops mid-job" // SIGTERM of a node that held jobs
-	StopsBeyond   = "stops beyond the lease" // SIGSTOP after which the session was declared dead
+	sweeperKills  = "sweeper kills"          // kill -9 of the node that was the sweeper
+	stopsMidJob   = "graceful stops mid-job" // SIGTERM of a node that held jobs
+	stopsBeyond   = "stops beyond the lease" // SIGSTOP after which the session was declared dead
 	Refused       = "refused settlements"    // results that Redis refused because they were late
-	Outcomes      = "unknown outcomes"       // calls of producers without an answer
-	Reclaimed     = "reclaimed jobs"         // jobs taken from dead sessions
-	LostReplies   = "lost replies"           // replies of Redis that the fault proxy dropped
-	LateCopies    = "late copies"            // commands that arrived again or late
-	RedisRestarts = "redis restarts"
-	RedisOutages  = "redis outages" // Redis paused, busy or away
-	Partitions    = "partitions"    // cuts of nodes from Redis or from each other
-	Promotions    = "promotions"
+	outcomes      = "unknown outcomes"       // calls of producers without an answer
+	reclaimed     = "reclaimed jobs"         // jobs taken from dead sessions
+	lostReplies   = "lost replies"           // replies of Redis that the fault proxy dropped
+	lateCopies    = "late copies"            // commands that arrived again or late
+	redisRestarts = "redis restarts"
+	redisOutages  = "redis outages" // Redis paused, busy or away
+	partitions    = "partitions"    // cuts of nodes from Redis or from each other
+	promotions    = "promotions"
 	Retries       = "retries"
-	DeadJobs      = "dead jobs"
-	Sweepers      = "sweepers" // different sessions that became sweeper
-	Jobs          = "jobs"     // accepted enqueues
-	Failovers     = "failovers"
+	deadJobs      = "dead jobs"
+	sweepers      = "sweepers" // different sessions that became sweeper
+	jobs          = "jobs"     // accepted enqueues
+	failovers     = "failovers"
 	Rollbacks     = "rollbacks"     // times that Redis lost its last writes
-	FullRedis     = "full"          // results stored while Redis was out of memory
-	Twins         = "refused twins" // enqueues refused because the id was taken
-	Cancels       = "cancels mid-job"
-	Removals      = "removed jobs"
-	Revivals      = "revivals" // dead jobs that were retried
-	Pauses        = "pauses"
-	Limits        = "limits"             // changes of a queue's limit
-	KeyRefusals   = "refused duplicates" // enqueues whose unique key was held
-	FullQueues    = "refusals of full queues"
-	Replacements  = "replaced jobs"
-	Expiries      = "expired jobs"
-	FiredTicks    = "ticks"                  // ticks of schedules that made a job
+	fullRedis     = "full"          // results stored while Redis was out of memory
+	twins         = "refused twins" // enqueues refused because the id was taken
+	cancels       = "cancels mid-job"
+	removals      = "removed jobs"
+	revivals      = "revivals" // dead jobs that were retried
+	pauses        = "pauses"
+	limits        = "limits"             // changes of a queue's limit
+	keyRefusals   = "refused duplicates" // enqueues whose unique key was held
+	fullQueues    = "refusals of full queues"
+	replacements  = "replaced jobs"
+	expiries      = "expired jobs"
+	firedTicks    = "ticks"                  // ticks of schedules that made a job
 	OldRuns       = "runs on old nodes"      // see Run.OldNodes
-	WorkerKills   = "worker kills mid-job"   // kill -9 of a pull worker that ran jobs
-	ExpiredLeases = "expired leases"         // jobs taken from silent pull workers
-	LostLeases    = "late worker results"    // results of pull workers that got the reply "lost"
-	Elsewhere     = "results at other nodes" // results accepted by a node that had not leased the job
-	FailingNodes  = "failing nodes"          // nodes whose handlers all failed
-	OnceCut       = "only attempts cut"      // started jobs with one attempt that a stop or a crash made dead
+	workerKills   = "worker kills mid-job"   // kill -9 of a pull worker that ran jobs
+	expiredLeases = "expired leases"         // jobs taken from silent pull workers
+	lostLeases    = "late worker results"    // results of pull workers that got the reply "lost"
+	elsewhere     = "results at other nodes" // results accepted by a node that had not leased the job
+	failingNodes  = "failing nodes"          // nodes whose handlers all failed
+	onceCut       = "only attempts cut"      // started jobs with one attempt that a stop or a crash made dead
 
 	// Nodes that started, and sweepers that were elected, while Redis was out of memory.
-	FullStarts    = "starts on a full Redis"
-	FullElections = "elections on a full Redis"
+	fullStarts    = "starts on a full Redis"
+	fullElections = "elections on a full Redis"
 
 	// Attempts of pull workers that completed, or whose durable lease expired, after the session of
 	// the granting node had ended.
-	OrphansDone    = "completions after a takeover"
-	OrphansExpired = "expiries after a takeover"
+	orphansDone    = "completions after a takeover"
+	orphansExpired = "expiries after a takeover"
 
 	// Events of pull workers that prefetch jobs. A job is held ahead while it waits for a free slot.
-	HeldAhead    = "jobs held ahead"
-	GivenBack    = "jobs given back" // prefetched jobs that returned to their queue
-	KillsAhead   = "kills with jobs ahead"
-	StopsAhead   = "graceful stops with jobs ahead"
-	FreezesAhead = "freezes with jobs ahead"
-	LimitsAhead  = "limits set with jobs ahead" // a rate counts as a limit
+	heldAhead    = "jobs held ahead"
+	givenBack    = "jobs given back" // prefetched jobs that returned to their queue
+	killsAhead   = "kills with jobs ahead"
+	stopsAhead   = "graceful stops with jobs ahead"
+	freezesAhead = "freezes with jobs ahead"
+	limitsAhead  = "limits set with jobs ahead" // a rate counts as a limit
 
 	takenAhead = "jobs taken ahead" // by nodes, in a run with delays
 
 	// Events of groups.
-	GroupsFull    = "groups at their limit" // starts that took the last slot of a group
-	RatesUsed     = "rates used up"         // starts that took the last token of a group or a queue
-	GroupHolds    = "group holds"
-	HeadsAgain    = "heads started again" // repeated starts of the first job of an ordered group
-	GroupsBlocked = "blocked groups"      // strict groups whose first job became dead
+	groupsFull    = "groups at their limit" // starts that took the last slot of a group
+	ratesUsed     = "rates used up"         // starts that took the last token of a group or a queue
+	groupHolds    = "group holds"
+	headsAgain    = "heads started again" // repeated starts of the first job of an ordered group
+	groupsBlocked = "blocked groups"      // strict groups whose first job became dead
 
 	// Events of long jobs, which save their progress or wait for a signal.
-	Saves         = "saves"
-	RefusedSaves  = "refused saves"                 // saves by attempts that had lost their job
-	ResumedJobs   = "resumed jobs"                  // attempts that began with saved progress
-	MovedJobs     = "jobs moved at a save"          // attempts that saved and then handed their job back
-	CrashesReset  = "counts of crashes reset"       // dead jobs whose crash count a new saved value had reset
-	CrashesKept   = "counts of crashes kept"        // dead jobs whose crash count is above 0
-	EndedWaits    = "ended waits"                   // jobs that went on after their wait
-	RepeatedWaits = "repeated waits"                // waits for a signal that the job was already waiting for
-	RacingSignals = "signals before the wait began" // came after the handler looked, but before the job was delayed
-	WakingSignals = "signals that woke a job"
-	LateSignals   = "signals after the timeout"
+	saves         = "saves"
+	refusedSaves  = "refused saves"                 // saves by attempts that had lost their job
+	resumedJobs   = "resumed jobs"                  // attempts that began with saved progress
+	movedJobs     = "jobs moved at a save"          // attempts that saved and then handed their job back
+	crashesReset  = "counts of crashes reset"       // dead jobs whose crash count a new saved value had reset
+	crashesKept   = "counts of crashes kept"        // dead jobs whose crash count is above 0
+	endedWaits    = "ended waits"                   // jobs that went on after their wait
+	repeatedWaits = "repeated waits"                // waits for a signal that the job was already waiting for
+	racingSignals = "signals before the wait began" // came after the handler looked, but before the job was delayed
+	wakingSignals = "signals that woke a job"
+	lateSignals   = "signals after the timeout"
 
 	// Events of flows.
-	FlowsEnded     = "ended flows"              // flows that ended, and of which Redis lost no writes
-	FlowsInLoss    = "flows during lost writes" // flows that ended, and of which Redis may have lost writes
-	FlowsCancelled = "cancelled flows"
-	AddedJobs      = "added jobs" // jobs that a handler added to its flow
-	InputsRead     = "inputs"     // results of earlier steps that a handler read
-	JobsRedone     = "jobs of retried flows"
-	IDsReserved    = "reserved ids" // missing jobs of cancelled flows, whose ids were blocked
+	flowsEnded     = "ended flows"              // flows that ended, and of which Redis lost no writes
+	flowsInLoss    = "flows during lost writes" // flows that ended, and of which Redis may have lost writes
+	flowsCancelled = "cancelled flows"
+	addedJobs      = "added jobs" // jobs that a handler added to its flow
+	inputsRead     = "inputs"     // results of earlier steps that a handler read
+	jobsRedone     = "jobs of retried flows"
+	idsReserved    = "reserved ids" // missing jobs of cancelled flows, whose ids were blocked
 )
 
 // Coverages lists the names of all events that a scenario can require, in the order of a report.
 var Coverages = []string{
-	Struck, KillsMidJob, SweeperKills, StopsMidJob, StopsBeyond, Refused, Outcomes, Reclaimed, LostReplies, LateCopies,
-	RedisRestarts, RedisOutages, Partitions, Promotions, Retries, DeadJobs, Sweepers, Jobs, Failovers, Rollbacks, FullRedis, Twins,
-	Cancels, Removals, Revivals, Pauses, Limits, FullQueues, KeyRefusals, Replacements, Expiries, FiredTicks, OldRuns,
-	WorkerKills, ExpiredLeases, LostLeases, Elsewhere, FailingNodes, OnceCut, OrphansDone, OrphansExpired,
-	FullStarts, FullElections, relayedRows, machines.Backups, evidence.RepairedJobs,
-	HeldAhead, GivenBack, KillsAhead, StopsAhead, FreezesAhead, LimitsAhead, takenAhead,
-	GroupsFull, RatesUsed, GroupHolds, HeadsAgain, GroupsBlocked,
-	FlowsEnded, FlowsInLoss, FlowsCancelled, AddedJobs, InputsRead, JobsRedone, IDsReserved,
-	Saves, RefusedSaves, ResumedJobs, MovedJobs, CrashesReset, CrashesKept, EndedWaits, RepeatedWaits, RacingSignals, WakingSignals, LateSignals,
+	struck, KillsMidJob, sweeperKills, stopsMidJob, stopsBeyond, Refused, outcomes, reclaimed, lostReplies, lateCopies,
+	redisRestarts, redisOutages, partitions, promotions, Retries, deadJobs, sweepers, jobs, failovers, Rollbacks, fullRedis, twins,
+	cancels, removals, revivals, pauses, limits, fullQueues, keyRefusals, replacements, expiries, firedTicks, OldRuns,
+	workerKills, expiredLeases, lostLeases, elsewhere, failingNodes, onceCut, orphansDone, orphansExpired,
+	fullStarts, fullElections, relayedRows, machines.Backups, evidence.RepairedJobs,
+	heldAhead, givenBack, killsAhead, stopsAhead, freezesAhead, limitsAhead, takenAhead,
+	groupsFull, ratesUsed, groupHolds, headsAgain, groupsBlocked,
+	flowsEnded, flowsInLoss, flowsCancelled, addedJobs, inputsRead, jobsRedone, idsReserved,
+	saves, refusedSaves, resumedJobs, movedJobs, crashesReset, crashesKept, endedWaits, repeatedWaits, racingSignals, wakingSignals, lateSignals,
 	evidence.MovedJobs, evidence.KilledBeforeArrival, evidence.KilledAfterArrival, evidence.EditedRuns, evidence.EditedPayloads, evidence.MovedOnlyAttempts,
 	evidence.FollowedOutputs, evidence.RestartedOutputs, evidence.FollowersOfNewNode,
 	evidence.MinutesWithOutput, evidence.MinutesWithCalls, evidence.MinutesWithLines, evidence.MinutesWithMoves, evidence.MinutesWithLags,
@@ -338,7 +338,7 @@ const (
 	TickLateP50       = "tick_late_p50_ms"        // from a tick until its job was claimed
 	TickLateP99       = "tick_late_p99_ms"        //
 	TickLateMax       = "tick_late_max_ms"        //
-	ItemsRepeated     = "items_repeated"          // work items done again, in jobs that save after each item
+	itemsRepeated     = "items_repeated"          // work items done again, in jobs that save after each item
 
 	// Measures of the queues on the healthy shards of a Redis Cluster, during the fault of another shard.
 	OthersPause     = "other_shards_pause_ms"  // the longest time in which one of these queues started no job

@@ -98,7 +98,7 @@ func TestABarIsHeldAgainstItsMeasure(t *testing.T) {
 	w.claim("x", "n2-b")
 	w.finish("x", "C")
 	h := w.history()
-	h.Run.Needs = map[string]int{KillsMidJob: 1, SweeperKills: 1, Reclaimed: 1, Sweepers: 2, Jobs: 1}
+	h.Run.Needs = map[string]int{KillsMidJob: 1, sweeperKills: 1, reclaimed: 1, sweepers: 2, jobs: 1}
 	h.Run.Bars = []history.Bar{{Measure: RecoveryMax, Most: 2500}, {Measure: MeasureDuplicates, Most: 1}}
 	v := Judge(h)
 	if v.Verdict != Pass || len(v.Kills) != 1 || len(v.Duplicates) != 1 || v.Duplicates[0].Fault != 1 {

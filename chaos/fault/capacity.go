@@ -15,7 +15,7 @@ import (
 
 var capacityKind = Kind{
 	Name: "capacity", Says: "an operator gives each queue a capacity of Times jobs, and removes it after For",
-	Aims: []string{Operator}, oneByOne: true, // so that it claims no target
+	Aims: []string{operator}, oneByOne: true, // so that it claims no target
 	inject: func(ctx context.Context, i *injection) error {
 		i.onHeal(func(ctx context.Context) (err error) {
 			poll(ctx, repairTimeout, func() bool { // another fault may have stopped Redis
@@ -27,7 +27,7 @@ var capacityKind = Kind{
 		if err := i.w.limitCapacities(ctx, i.fault.Times); err != nil {
 			return err
 		}
-		i.record(history.FaultEvent{Phase: history.Hit, Target: Operator, Note: fmt.Sprintf("%d jobs", i.fault.Times)})
+		i.record(history.FaultEvent{Phase: history.Hit, Target: operator, Note: fmt.Sprintf("%d jobs", i.fault.Times)})
 		i.wait(ctx)
 		return nil
 	},

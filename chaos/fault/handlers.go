@@ -21,15 +21,15 @@ type Handlers interface {
 var handlerKinds = []Kind{
 	{
 		Name: "fail-handlers", Says: "every handler of the node fails at once for For",
-		Aims: []string{Random, All}, Needs: []string{OwnHandlers}, inject: failHandlers,
+		Aims: []string{random, all}, Needs: []string{OwnHandlers}, inject: failHandlers,
 	},
 	{
 		Name: "drain", Says: "an operator drains the nodes, and resumes them after For",
-		Aims: []string{All}, inject: drainNodes,
+		Aims: []string{all}, inject: drainNodes,
 	},
 	{
 		Name: "reload", Says: "SIGHUP: the node reads its unchanged configuration again",
-		Aims: []string{All}, Needs: []string{OwnHandlers}, holds: []resource{process}, inject: reload,
+		Aims: []string{all}, Needs: []string{OwnHandlers}, holds: []resource{process}, inject: reload,
 	},
 }
 

@@ -20,16 +20,16 @@ import (
 
 // The aims of a fault: the roles by which a plan names its targets.
 const (
-	Holder   = "holder"   // a node that holds jobs
-	Sweeper  = "sweeper"  // the node that is the sweeper
-	Pausing  = "pausing"  // a node with an open circuit breaker
-	Random   = "random"   // any node
-	Others   = "others"   // all nodes but one
-	All      = "all"      // all nodes
-	AtRedis  = "redis"    // Redis itself
-	Producer = "producer" // a producer, or the connection that producers and operator share
-	Operator = "operator" // the process that acts on whole queues
-	Worker   = "worker"   // a pull worker
+	holder   = "holder"   // a node that holds jobs
+	sweeper  = "sweeper"  // the node that is the sweeper
+	pausing  = "pausing"  // a node with an open circuit breaker
+	random   = "random"   // any node
+	others   = "others"   // all nodes but one
+	all      = "all"      // all nodes
+	atRedis  = "redis"    // Redis itself
+	producer = "producer" // a producer, or the connection that producers and operator share
+	operator = "operator" // the process that acts on whole queues
+	worker   = "worker"   // a pull worker
 )
 
 // What a kind can need from the test set-up. If the set-up lacks it, the fault is skipped.
@@ -38,9 +38,9 @@ const (
 	Replicas    = "a Redis with replicas and Sentinels"
 	Shards      = "a Redis Cluster of the run's own"
 	OwnHandlers = "handlers that can be made to fail"
-	OwnLinks    = "a proxy in front of Redis"
-	OwnGossip   = "gossip links that can be broken"
-	Netns       = "a network namespace for each node"
+	ownLinks    = "a proxy in front of Redis"
+	ownGossip   = "gossip links that can be broken"
+	netns       = "a network namespace for each node"
 )
 
 // Kind is one way to break something.
@@ -92,7 +92,7 @@ func (w *World) lacks(k Kind) string {
 		OwnRedis: w.Redis != nil, Replicas: w.Failover != nil, Shards: w.Cluster != nil,
 		OwnHandlers: w.Handlers != nil, threeMachines: w.Machines != nil, machines.NeedsSick: w.Machines != nil,
 		cronHosts: w.CronHosts != nil, sentinelServers: w.Sentinel != nil,
-		OwnLinks: len(w.Links) > 0 || w.ClientLink != nil, OwnGossip: w.Gossip != nil, Netns: len(w.Cables) > 0,
+		ownLinks: len(w.Links) > 0 || w.ClientLink != nil, ownGossip: w.Gossip != nil, netns: len(w.Cables) > 0,
 	}
 	for _, need := range k.Needs {
 		if !has[need] {
@@ -140,12 +140,12 @@ var redisKinds = []Kind{
 	redisKind("rollback", "Redis is set back to its data of For ago", rollback),
 	{
 		Name: "failover", Says: "the master dies, a replica takes its place, and the dead one comes back as a replica",
-		Aims: []string{AtRedis}, Needs: []string{Replicas}, holds: []resource{redis},
+		Aims: []string{atRedis}, Needs: []string{Replicas}, holds: []resource{redis},
 		inject: func(ctx context.Context, i *injection) error { return i.once(ctx, i.w.Failover) },
 	},
 	{
 		Name: "redis-stop", Says: "kill -9 of the master and both replicas, and their restart with what they kept after For",
-		Aims: []string{AtRedis}, Needs: []string{Replicas, sentinelServers}, holds: []resource{redis}, inject: stopAllServers,
+		Aims: []string{atRedis}, Needs: []string{Replicas, sentinelServers}, holds: []resource{redis}, inject: stopAllServers,
 	},
 }
 
@@ -162,12 +162,12 @@ func stopAllServers(ctx context.Context, i *injection) error {
 }
 
 func redisKind(name, says string, inject injectFunc) Kind {
-	return Kind{Name: name, Says: says, Aims: []string{AtRedis}, Needs: []string{OwnRedis}, holds: []resource{redis}, inject: inject}
+	return Kind{Name: name, Says: says, Aims: []string{atRedis}, Needs: []string{OwnRedis}, holds: []resource{redis}, inject: inject}
 }
 
 // hitRedis records that Redis is hit now.
 func (i *injection) hitRedis() {
-	i.record(history.FaultEvent{Phase: history.Hit, Target: AtRedis})
+	i.record(history.FaultEvent{Phase: history.Hit, Target: atRedis})
 }
 
 // once hits Redis with an action that needs no repair. The action is not cut short when ctx ends.
@@ -185,7 +185,7 @@ func (i *injection) switchOn(ctx context.Context, set func(ctx context.Context, 
 	if err := set(ctx, true); err != nil {
 		return errors.Join(err, i.repairLast(ctx))
 	}
-	i.record(history.FaultEvent{T: t, Phase: history.Hit, Target: AtRedis})
+	i.record(history.FaultEvent{T: t, Phase: history.Hit, Target: atRedis})
 	i.wait(ctx)
 	return nil
 }

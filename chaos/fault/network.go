@@ -25,7 +25,7 @@ import (
 
 // linkAims are the aims that a fault of a connection can have. nodeAims are the same without the producers.
 var (
-	linkAims = []string{Holder, Sweeper, Random, Others, All, Producer}
+	linkAims = []string{holder, sweeper, random, others, all, producer}
 	nodeAims = linkAims[:5]
 )
 
@@ -47,7 +47,7 @@ var linkKinds = []Kind{
 	}),
 	{
 		Name: "cut", Says: "a node reaches neither Redis nor other nodes",
-		Aims: nodeAims, Needs: []string{OwnLinks, OwnGossip}, holds: []resource{link, gossip},
+		Aims: nodeAims, Needs: []string{ownLinks, ownGossip}, holds: []resource{link, gossip},
 		inject: func(ctx context.Context, i *injection) error {
 			i.cutLinks(ctx)
 			return i.breakGossip(ctx, cutGossip)
@@ -55,13 +55,13 @@ var linkKinds = []Kind{
 	},
 	{
 		Name: "unplug", Says: "the machine of a node is cut off from everything, without any error on its connections",
-		Aims: nodeAims, Needs: []string{Netns}, holds: []resource{link}, inject: unplug,
+		Aims: nodeAims, Needs: []string{netns}, holds: []resource{link}, inject: unplug,
 	},
 }
 
 func linkKind(name, says string, set func(ctx context.Context, i *injection)) Kind {
 	return Kind{
-		Name: name, Says: says, Aims: linkAims, Needs: []string{OwnLinks}, holds: []resource{link},
+		Name: name, Says: says, Aims: linkAims, Needs: []string{ownLinks}, holds: []resource{link},
 		inject: func(ctx context.Context, i *injection) error {
 			set(ctx, i)
 			i.wait(ctx)
@@ -139,7 +139,7 @@ func commandKind(name, says string, do proxy.Action) Kind {
 		}
 		return nil
 	}
-	return Kind{Name: name, Says: says, Aims: linkAims, Needs: []string{OwnLinks}, holds: []resource{link}, inject: inject}
+	return Kind{Name: name, Says: says, Aims: linkAims, Needs: []string{ownLinks}, holds: []resource{link}, inject: inject}
 }
 
 // aimAt makes the target's proxy wait for the commands that the shot describes. The repair cancels the shot, and
@@ -161,7 +161,7 @@ func (i *injection) aimAt(ctx context.Context, t target, shot proxy.Shot, what s
 // after other nodes have taken over the node's jobs.
 var lastWordsKind = Kind{
 	Name: "last-words", Says: "kill -9 in the moment when a command of Script has been sent, which arrives Delay later (default 5 s); a new process after For",
-	Aims: []string{Holder, Sweeper, Random}, Needs: []string{OwnLinks}, holds: []resource{process, link}, inject: lastWords,
+	Aims: []string{holder, sweeper, random}, Needs: []string{ownLinks}, holds: []resource{process, link}, inject: lastWords,
 }
 
 func lastWords(ctx context.Context, i *injection) error {
@@ -239,7 +239,7 @@ var gossipKinds = []Kind{
 // and of the link back.
 func gossipKind(name, says string, draw func(i *injection) (there, back cluster.Link)) Kind {
 	return Kind{
-		Name: name, Says: says, Aims: []string{Random, Holder, Sweeper, Others, All}, Needs: []string{OwnGossip}, holds: []resource{gossip},
+		Name: name, Says: says, Aims: []string{random, holder, sweeper, others, all}, Needs: []string{ownGossip}, holds: []resource{gossip},
 		inject: func(ctx context.Context, i *injection) error { return i.breakGossip(ctx, draw) },
 	}
 }

@@ -28,11 +28,11 @@ const (
 var processKinds = []Kind{
 	{
 		Name: "kill", Says: "kill -9; a new process of that name after For",
-		Aims: []string{Holder, Sweeper, Random, Others, All, Producer, Operator, Worker, Pausing}, holds: []resource{process}, inject: signal(sigkill),
+		Aims: []string{holder, sweeper, random, others, all, producer, operator, worker, pausing}, holds: []resource{process}, inject: signal(sigkill),
 	},
 	{
 		Name: "term", Says: "SIGTERM; a new process once it has ended and For is over",
-		Aims: slices.Concat(linkAims, []string{Worker}), holds: []resource{process}, inject: signal(sigterm),
+		Aims: slices.Concat(linkAims, []string{worker}), holds: []resource{process}, inject: signal(sigterm),
 	},
 	{
 		Name: "term-kill", Says: "SIGTERM, and kill -9 Delay later, in the middle of the drain; a new process after For",
@@ -40,19 +40,19 @@ var processKinds = []Kind{
 	},
 	{
 		Name: "stop", Says: "SIGSTOP, and SIGCONT after For",
-		Aims: slices.Concat(linkAims, []string{Worker}), holds: []resource{process}, inject: signal(sigstop),
+		Aims: slices.Concat(linkAims, []string{worker}), holds: []resource{process}, inject: signal(sigstop),
 	},
 	{
 		Name: "storm", Says: "kill -9 of the same process Times times (default 5), each new one less than 300 ms after its start",
-		Aims: []string{Holder, Sweeper, Random, Producer}, holds: []resource{process}, inject: storm,
+		Aims: []string{holder, sweeper, random, producer}, holds: []resource{process}, inject: storm,
 	},
 	{
 		Name: "crash-loop", Says: "for For, kill -9 of one node whenever it has held a job for Delay (default 300 ms); a new process a second later",
-		Aims: []string{Random, Sweeper}, holds: []resource{process}, inject: crashLoop,
+		Aims: []string{random, sweeper}, holds: []resource{process}, inject: crashLoop,
 	},
 	{
 		Name: "rolling", Says: "a restart by SIGTERM of one node after the other, each once the one before is ready again",
-		Aims: []string{All}, holds: []resource{process, link}, oneByOne: true, inject: rolling,
+		Aims: []string{all}, holds: []resource{process, link}, oneByOne: true, inject: rolling,
 	},
 }
 
