@@ -1,5 +1,7 @@
-// Package hookserver receives webhooks and records every call. kelpie demo and
-// test/hosts judge by its records, not by what nodes say of themselves.
+// Package hookserver is an endpoint that receives webhooks and records every call. "kelpie demo" and test/hosts
+// kill nodes while they deliver webhooks, and must then know which ones really arrived. They judge by these
+// records, and not by what the nodes report. The user of the package chooses each answer, so that a call can be
+// slow or fail.
 package hookserver
 
 import (
@@ -23,7 +25,7 @@ type Call struct {
 	From     string // address of the caller, without the port
 	Sum      [sha256.Size]byte
 	Start    time.Time
-	End      time.Time // zero: it is open
+	End      time.Time // zero while the call is open
 	Answer   Answer    // as planned
 	Answered bool      // the caller was still there for the answer
 }
@@ -37,8 +39,8 @@ type Answer struct {
 
 // Server records calls. Its methods are safe for concurrent use.
 type Server struct {
-	// Plan chooses the answer to a call, Done is told when the caller got it. Both are
-	// called in turn, under the lock of the server. Done may be nil.
+	// Plan chooses the answer to a call. Done is called when the caller has received that answer, and may be nil.
+	// Both run under the server's lock, so they never run at the same time.
 	Plan func(*Call) Answer
 	Done func(*Call)
 
@@ -82,7 +84,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c := &Call{ID: r.Header.Get("Webhook-Id"), URL: r.URL.RequestURI(), Start: time.Now()}
 	c.From, _, _ = net.SplitHostPort(r.RemoteAddr)
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBody))
-	if err != nil { // its sender died
+	if err != nil { // the sender has died, or the body is too large
 		return
 	}
 	c.Sum = sha256.Sum256(body)
@@ -102,7 +104,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// respond waits and writes the answer. It reports whether the caller was there.
+// respond waits and writes the answer. It reports whether the caller was still connected.
 func respond(w http.ResponseWriter, r *http.Request, a Answer) bool {
 	select {
 	case <-time.After(a.Wait):
