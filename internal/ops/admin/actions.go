@@ -19,7 +19,11 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// PauseQueue also stores the operator's name in the queue.
+// These are the operator's actions on queues, groups, nodes, schedules, flows and problems. Most of them make one
+// call of the client and, if that call succeeds, write an entry in the audit log. The command line, the HTTP API
+// and the dashboard all use them, so that the log records a change in the same way wherever it was made.
+
+// PauseQueue pauses a queue. It also stores the operator's name in the queue, so that others can see who paused it.
 func (o Operator) PauseQueue(ctx context.Context, q string) error {
 	return o.finish(ctx, o.Client.Pause(o.named(ctx), q), store.AuditEntry{What: store.ActionPause, Queue: q})
 }
@@ -32,7 +36,7 @@ func (o Operator) RemoveQueue(ctx context.Context, q string) error {
 	return o.finish(ctx, o.Client.RemoveQueue(ctx, q), store.AuditEntry{What: store.ActionRemoveQueue, Queue: q})
 }
 
-// CreateQueue records nothing if the queue exists.
+// CreateQueue creates a queue. If the queue exists already, it does nothing and writes no audit entry.
 func (o Operator) CreateQueue(ctx context.Context, q string) error {
 	if _, err := o.Client.Queue(ctx, q); !errors.Is(err, queue.ErrNoQueue) {
 		return err
@@ -40,7 +44,7 @@ func (o Operator) CreateQueue(ctx context.Context, q string) error {
 	return o.finish(ctx, o.Client.CreateQueue(ctx, q), store.AuditEntry{What: store.ActionCreateQueue, Queue: q})
 }
 
-// LimitQueue stores all limits or none.
+// LimitQueue stores the limits that are set in l. Either all of them are stored or none is.
 func (o Operator) LimitQueue(ctx context.Context, q string, l queue.Limits) error {
 	var parts []string
 	for _, s := range store.Settings {
@@ -51,8 +55,8 @@ func (o Operator) LimitQueue(ctx context.Context, q string, l queue.Limits) erro
 	return o.finish(ctx, o.Client.SetLimits(ctx, q, l), store.AuditEntry{What: store.ActionLimit, Queue: q, Detail: strings.Join(parts, ", ")})
 }
 
-// ChangeLimits creates the queue if create is set, and stores l. With reset it then ends the
-// overrides of the other settings.
+// ChangeLimits stores the limits l, after creating the queue if create is set. With reset, it then removes the
+// operator's overrides of all settings that l leaves out, so that their declared values apply again.
 func (o Operator) ChangeLimits(ctx context.Context, q string, l queue.Limits, create, reset bool) (err error) {
 	if create {
 		err = o.CreateQueue(ctx, q)
@@ -66,7 +70,7 @@ func (o Operator) ChangeLimits(ctx context.Context, q string, l queue.Limits, cr
 	return err
 }
 
-// ForgetLimits removes the declarations of a queue whose apps have no live node.
+// ForgetLimits removes the limits that apps have declared for a queue, but only for apps without a live node.
 func (o Operator) ForgetLimits(ctx context.Context, q string) error {
 	names, err := limits.Forget(ctx, o.Client, q)
 	if names == nil {
@@ -75,7 +79,7 @@ func (o Operator) ForgetLimits(ctx context.Context, q string) error {
 	return o.finish(ctx, err, store.AuditEntry{What: store.ActionForgetLimits, Queue: q, Detail: strings.Join(names, ", ")})
 }
 
-// resetOthers ends the overrides of the settings that l has no value for.
+// resetOthers removes the operator's overrides of the declared settings for which l gives no value.
 func (o Operator) resetOthers(ctx context.Context, q string, l queue.Limits) error {
 	info, err := o.Client.Queue(ctx, q)
 	var names []string
@@ -131,7 +135,8 @@ func (o Operator) ResumeNodes(ctx context.Context, nodes []queue.NodeInfo) error
 	return o.tellNodes(ctx, nodes, store.ActionResumeNode, o.Client.ResumeNodes)
 }
 
-// tellNodes writes one entry for each name. A node that has just restarted has two sessions.
+// tellNodes calls tell with the sessions of the nodes. It writes one audit entry for each node name and not for
+// each session, because a node that has just restarted is listed with two sessions.
 func (o Operator) tellNodes(ctx context.Context, nodes []queue.NodeInfo, what string, tell func(context.Context, ...string) error) error {
 	var sessions []string
 	var entries []store.AuditEntry
@@ -144,7 +149,8 @@ func (o Operator) tellNodes(ctx context.Context, nodes []queue.NodeInfo, what st
 	return o.finish(ctx, tell(ctx, sessions...), entries...)
 }
 
-// UnlockSweeper removes the lock that was read as l. lock.ErrChanged: it has changed since.
+// UnlockSweeper removes the sweeper's lock, which the caller has read as l. If the lock has changed since that
+// read, it stays, and the error is lock.ErrChanged.
 func (o Operator) UnlockSweeper(ctx context.Context, l view.Leader) error {
 	s := o.Client.Store()
 	return o.finish(ctx, lock.Remove(ctx, s.Redis, s.SweeperKey(), l.Found), store.AuditEntry{What: store.ActionUnlock, Target: l.Holder.Name})
@@ -155,7 +161,8 @@ func (o Operator) SetSchedule(ctx context.Context, s queue.Schedule) error {
 	return o.finish(ctx, o.Client.SetSchedule(ctx, s), entry)
 }
 
-// SyncSchedules records each schedule that the sync has set or removed.
+// SyncSchedules applies a sync of an app's schedules. It writes an audit entry for each schedule that the sync has
+// added, changed or removed, and none for a dry run.
 func (o Operator) SyncSchedules(ctx context.Context, s scheduler.Sync) (scheduler.Synced, error) {
 	done, err := s.Apply(ctx, o.Client.Store())
 	if s.DryRun {
@@ -185,8 +192,8 @@ func (o Operator) RemoveSchedule(ctx context.Context, s queue.Schedule) error {
 	return o.finish(ctx, o.Client.RemoveSchedule(ctx, s.Name), scheduleEntry(store.ActionRemoveSchedule, s))
 }
 
-// RunSchedule starts the job of a schedule now: for a past tick unless that is zero, and under an idempotency
-// key unless k is nil.
+// RunSchedule starts the job of a schedule at once. If tick is not zero, the job runs for that past tick. k is an
+// optional idempotency key.
 func (o Operator) RunSchedule(ctx context.Context, s queue.Schedule, tick time.Time, k *jobdata.Keyed) (id string, err error) {
 	id, err = o.Client.Store().RunSchedule(ctx, s.Name, tick, k)
 	entry := scheduleEntry(store.ActionRunSchedule, s)
@@ -197,7 +204,8 @@ func (o Operator) RunSchedule(ctx context.Context, s queue.Schedule, tick time.T
 	return id, o.finish(ctx, err, entry)
 }
 
-// IsNowOrListed reports whether the role retry allows a run for this tick.
+// IsNowOrListed reports whether tick is zero, which means now, or is the tick of a listed run of the schedule. A
+// user who has only the role retry may start a run for these ticks and no others.
 func IsNowOrListed(s queue.ScheduleInfo, tick time.Time) bool {
 	return tick.IsZero() || slices.ContainsFunc(s.Runs, func(r queue.ScheduleRun) bool { return r.Tick.Unix() == tick.Unix() })
 }
@@ -210,7 +218,8 @@ func (o Operator) RetryFlow(ctx context.Context, f *flows.Flow) error {
 	return o.finish(ctx, f.Retry(ctx), store.AuditEntry{What: store.ActionRetryFlow, Target: f.ID})
 }
 
-// SkipInFlow is flows.Flow.Skip. It also records a skip that has stopped halfway.
+// SkipInFlow calls flows.Flow.Skip. It writes an audit entry if any job was skipped, even if the call has then
+// failed.
 func (o Operator) SkipInFlow(ctx context.Context, f *flows.Flow, step string, index *int) (int, error) {
 	n, err := f.Skip(ctx, step, index)
 	entry := store.AuditEntry{What: store.ActionSkipFlow, Target: f.ID, Count: n, Detail: "step " + step}
@@ -235,14 +244,14 @@ func (o Operator) RemoveFlow(ctx context.Context, f *flows.Flow) error {
 	return o.finish(ctx, f.Remove(ctx), store.AuditEntry{What: store.ActionRemoveFlow, Target: f.ID})
 }
 
-// Silence hides the problem with this key for d. The audit log gets d as the operator was shown
-// it, and the queue q of the problem, which may be "".
+// Silence hides the problem with this key for the duration d. The other arguments are for the audit log: shown is d
+// as the operator saw it, and q is the queue of the problem, or "".
 func (o Operator) Silence(ctx context.Context, q, key string, d time.Duration, shown string) error {
 	entry := store.AuditEntry{What: store.ActionSilence, Queue: q, Target: key, Detail: "for " + shown}
 	return o.finish(ctx, o.Client.Store().Silence(o.named(ctx), key, d), entry)
 }
 
-// Unsilence records nothing unless the key was silenced, which it reports.
+// Unsilence shows a problem again, and reports whether it was silenced. Only then does it write an audit entry.
 func (o Operator) Unsilence(ctx context.Context, q, key string) (wasSilenced bool, err error) {
 	if wasSilenced, err = o.Client.Store().IsSilenced(ctx, key); err != nil {
 		return false, err

@@ -20,10 +20,14 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// An edit can make a job do anything, and shows what it contains. So callers allow it only to those who
-// have the roles operate and payload, in the old and in the new queue.
+// An operator repairs a job that has a wrong payload, kind, priority or queue by editing it, or by enqueueing a
+// changed copy of it.
+//
+// An edit can make a job do anything, and can reveal what the job contains. So callers allow it only to users who
+// have the roles operate and payload, in both the old and the new queue.
 
-// EditWith is the action that makes an edit. With a payload it is for one job only.
+// EditWith returns the action that applies the edit e. An edit that sets a payload is allowed for a single job
+// only.
 func EditWith(e queue.Edit) JobAction {
 	return JobAction{
 		Name: store.ActionEdit, States: []queue.State{queue.Waiting, queue.Delayed, queue.Dead}, Words: editWords(e), target: e.Queue,
@@ -34,7 +38,8 @@ func EditWith(e queue.Edit) JobAction {
 	}
 }
 
-// checkNewPayload applies input.CheckReplacement to a stored job. A nil payload changes nothing.
+// checkNewPayload checks with input.CheckReplacement whether payload may replace the payload of a stored job. A nil
+// payload changes nothing, and is always allowed.
 func checkNewPayload(ctx context.Context, c *queue.Client, q, id string, payload []byte) error {
 	if payload == nil || input.CheckJSON(payload) == nil { // JSON may replace any payload
 		return nil
@@ -64,20 +69,23 @@ func editWords(e queue.Edit) string {
 	return strings.Join(words, ", ")
 }
 
-// Version returns a text that a form keeps for EditJob. r must have its payload.
+// Version returns a fingerprint of a job. An edit form keeps it and passes it to EditJob, which can then detect
+// that the job has changed in the meantime. r must include the payload.
 func Version(r queue.Record) string {
 	h := jobdata.Header{Kind: r.Kind, MaxAttempts: r.MaxAttempts, Priority: r.Priority, Enqueued: r.EnqueuedAt.UnixMilli()}
 	return jobdata.EditVersion(h, r.State, r.Payload)
 }
 
-// EditJob edits one job, and returns the state that it had. jobdata.ErrChanged: the job no longer has this Version.
+// EditJob edits one job, and returns the state in which the job was. It returns jobdata.ErrChanged if version
+// differs from the job's current Version.
 func (o Operator) EditJob(ctx context.Context, q, id string, e queue.Edit, version string) (queue.State, error) {
 	o.Client = o.Client.WithCallOptions(callopts.Options{EditVersion: version})
 	return o.ChangeJob(ctx, EditWith(e), q, id)
 }
 
-// countMoving adds the jobs of a call to sizes whose move to the target of an action is unfinished, and
-// returns their number. No listing shows them, but the action finishes their move.
+// countMoving counts the jobs that an earlier edit has begun to move to the target queue of a, but that have not
+// arrived yet. No listing shows these jobs, but the action will finish their move, so they belong in its plan. It
+// adds them to sizes by state, and returns their number.
 func (o Operator) countMoving(ctx context.Context, a JobAction, c call, sizes map[queue.State]int64) (n int64, _ error) {
 	if a.target == "" {
 		return 0, nil
@@ -103,14 +111,18 @@ func ReadJob(ctx context.Context, c *queue.Client, q, id string) (r queue.Record
 	return r, err
 }
 
-// CopyJob enqueues a new job like a stored one, with the changes of e, which may be empty. It returns the new
-// job. That has the options and the metadata of the old one, but is due at once, has no errors or saved values, and
-// belongs to no flow. It has the unique key, so queue.ErrDuplicate says that the job with the returned id holds that.
+// CopyJob enqueues a copy of a stored job, with the changes in e, which may be empty. It returns the new job. The
+// copy keeps the options and the metadata of the original. But it is due at once, has no errors or saved values,
+// and belongs to no flow.
+//
+// The copy also keeps the unique key. If another job holds that key, the error is queue.ErrDuplicate, and the
+// returned ID is the id of that other job.
 func (o Operator) CopyJob(ctx context.Context, q, id string, e queue.Edit) (queue.Request, error) {
 	return o.CopyJobOnce(ctx, q, id, e, nil)
 }
 
-// CopyJobOnce is CopyJob under an idempotency key, which may be nil. A repeat gets queue.ErrExists or queue.ErrReserved.
+// CopyJobOnce is CopyJob with an idempotency key, which may be nil. A repeated call with the same key returns
+// queue.ErrExists or queue.ErrReserved.
 func (o Operator) CopyJobOnce(ctx context.Context, q, id string, e queue.Edit, key *jobdata.Keyed) (queue.Request, error) {
 	old, err := ReadJob(ctx, o.Client, q, id)
 	if err != nil {
@@ -165,7 +177,7 @@ func copyOf(old queue.Record, e queue.Edit) (queue.Request, error) {
 
 // EnqueueJob enqueues a job that an operator has written, as the HTTP API would, and returns its id.
 func (o Operator) EnqueueJob(ctx context.Context, r queue.Request) (string, error) {
-	_ = input.PrepareWebhook(&r) // an invalid webhook dies with this error
+	_ = input.PrepareWebhook(&r) // an invalid webhook is stored anyway, and later becomes a dead job with this error
 	id, err := o.Client.Enqueue(ctx, r)
 	entry := store.AuditEntry{What: store.ActionEnqueue, Queue: cmp.Or(r.Queue, queue.DefaultQueue), Target: id, Job: id, Kind: r.Kind, Count: 1, Detail: "kind " + r.Kind}
 	return id, o.finish(ctx, err, entry)

@@ -17,18 +17,22 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// JobAction can be done to one job, or to all that match a filter.
+// An operator can retry, cancel, remove or reschedule jobs, and can select them by id or with a filter. A JobAction
+// describes such an action once for both ways of selecting. This file defines the actions and applies them to jobs
+// by id. plan.go applies them to the jobs that match a filter.
+
+// JobAction is an action that can be applied to jobs by id, or to all jobs that match a filter.
 type JobAction struct {
-	Name   string        // in the audit log
-	States []queue.State // from which it takes jobs
+	Name   string        // the action's name in the audit log
+	States []queue.State // the states of the jobs to which it applies
 	Words  string        // its options, such as "over 2h, priority 1"
-	Over   time.Duration // for which a retry or a reschedule spreads the due times
+	Over   time.Duration // the period over which a retry or a reschedule spreads the due times
 
 	byID bulkstore.Change
 	all  func(c *queue.Client, ctx context.Context, q string, s queue.State, f queue.Filter) iter.Seq2[queue.Progress, error]
 
 	retry  queue.RetryOptions
-	due    *bulkstore.DueTime // of a reschedule
+	due    *bulkstore.DueTime // the new due time, for a reschedule
 	target string             // the queue to which an edit moves jobs
 }
 
@@ -43,7 +47,8 @@ var (
 	ForceRemove = removal(true, queue.States...)
 )
 
-// RetryWith is Retry with options. A plan spreads the jobs of each queue over the whole duration.
+// RetryWith is Retry with options. If o.Over is set, a plan spreads the jobs of each queue over that whole
+// duration, independently of the other queues.
 func RetryWith(o queue.RetryOptions) JobAction {
 	var words []string
 	if o.Over > 0 {
@@ -77,11 +82,11 @@ func removal(force bool, states ...queue.State) JobAction {
 	}
 }
 
-// ChangeJob does an action to one job. Cancel returns the new state of the job, and the other
-// actions the one that it had.
+// ChangeJob applies an action to one job. For Cancel it returns the job's new state, and for the other actions the
+// previous state.
 //
-// A job that it retries or edits is kept for at least an hour after its end, so that the operator can see
-// whether the repair has worked. An action on several jobs keeps none of them, because that could fill Redis.
+// A job that is retried or edited here is kept for at least an hour after it ends, so that the operator can see
+// whether the repair has worked. An action on several jobs does not keep them, because that could fill Redis.
 func (o Operator) ChangeJob(ctx context.Context, a JobAction, q, id string) (queue.State, error) {
 	b := o.Batch(a)
 	b.isSingle = true
@@ -90,7 +95,7 @@ func (o Operator) ChangeJob(ctx context.Context, a JobAction, q, id string) (que
 	return r.State, r.Err
 }
 
-// Batch does an action to many jobs by id. The jobs of one queue share an entry of the audit log.
+// Batch applies an action to many jobs by id. It writes one audit entry for each queue, and not for each job.
 type Batch struct {
 	operator Operator
 	action   JobAction
@@ -106,15 +111,15 @@ func (o Operator) Batch(a JobAction) *Batch {
 	return &Batch{operator: o, action: a, aside: map[string]map[string]string{}, undo: bulkstore.NewUndoJobs()}
 }
 
-// Expect says how many jobs the batch will get. An action with Over needs that to spread their due times.
-// A batch that expects one job keeps that job after its end, as Operator.ChangeJob does.
+// Expect tells the batch how many jobs it will get. An action with Over needs that number to spread the due times.
+// A batch that expects one job keeps that job after it ends, as Operator.ChangeJob does.
 func (b *Batch) Expect(jobs int64) {
 	b.spread = bulkstore.NewSpread(b.action.Over, jobs)
 	b.isSingle = jobs == 1
 }
 
-// ChangeJobs is Operator.ChangeJob for some jobs of a queue, which share their commands: see
-// queue.Client.ChangeJobs. It returns a result for each id, and leaves the audit log to Record.
+// ChangeJobs applies the action to some jobs of one queue, which share their Redis commands (see
+// queue.Client.ChangeJobs). It returns a result for each id. The audit entries are written later, by Record.
 func (b *Batch) ChangeJobs(ctx context.Context, q string, ids []string) []bulkstore.Changed {
 	client := b.operator.Client.WithCallOptions(callopts.Options{Spread: b.spread, KeepAfterEnd: b.isSingle})
 	for _, id := range ids {
@@ -154,8 +159,8 @@ func (b *Batch) Record(ctx context.Context) {
 	b.entries = nil
 }
 
-// RescheduleWith makes jobs due after delay, or at a time that is not zero. over spreads them from then on.
-// With three zeros they run now.
+// RescheduleWith returns the action that makes jobs due after delay, or at the time at if that is not zero. The due
+// times are spread over the period over, starting then. If all three arguments are zero, the jobs are due at once.
 func RescheduleWith(delay time.Duration, at time.Time, over time.Duration) JobAction {
 	words := "now"
 	if !at.IsZero() {
@@ -176,7 +181,7 @@ func RescheduleWith(delay time.Duration, at time.Time, over time.Duration) JobAc
 	}
 }
 
-// Reschedule makes a job due after delay, or at a time that is not zero. It returns the due time.
+// Reschedule makes a job due after delay, or at the time at if that is not zero. It returns the new due time.
 func (o Operator) Reschedule(ctx context.Context, q, id string, delay time.Duration, at time.Time) (time.Time, error) {
 	entry := o.jobEntry(ctx, store.ActionReschedule, q, id)
 	due, err := o.Client.WithCallOptions(callopts.ReportQueue(&entry.Queue)).Reschedule(ctx, q, id, delay, at)
@@ -184,7 +189,7 @@ func (o Operator) Reschedule(ctx context.Context, q, id string, delay time.Durat
 	return due, o.finish(ctx, err, entry)
 }
 
-// Signal sends a signal to a job. The audit log gets its name, and never its value.
+// Signal sends a signal to a job. The audit log records the signal's name, and never its value.
 func (o Operator) Signal(ctx context.Context, q, id, name string, value json.RawMessage) error {
 	entry := o.jobEntry(ctx, store.ActionSignal, q, id)
 	err := o.Client.WithCallOptions(callopts.ReportQueue(&entry.Queue)).Signal(ctx, q, id, name, value)

@@ -15,22 +15,31 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// briefEntries is the most entries that a plan with Brief writes.
+// An operator who wants to remove all jobs that match a filter is first shown their number, and asked to confirm.
+// Meanwhile new jobs arrive and others change their state, but the action must stay within what was confirmed. So
+// Count notes the number of jobs and a snapshot of each queue in a Plan, and Apply keeps to both.
+//
+// The command line keeps the plan in memory while it asks. The HTTP API and the dashboard get the confirmation in a
+// second request, and must count again. They use Exceeds, KeepTo and Rewind to limit the second count to the jobs
+// of the first.
+
+// briefEntries is the largest number of audit entries that a plan with Brief writes.
 const briefEntries = 20
 
 // Plan is an action on the jobs that match a filter.
 type Plan struct {
 	Action JobAction
 	Filter queue.Filter        // its Limit is for all parts together
-	IDs    map[string][]string // by queue; a queue without ids has all its jobs selected
+	IDs    map[string][]string // by queue: only these jobs; a queue without an entry is not limited by id
 	Parts  []Part
 	Words  string // the filter, for the audit log
 
-	// Counted, if set, gets the jobs that Count finds, and Apply changes no others. Without it, an
-	// older job that enters a state after the count can take the place of a counted one. Apply uses it up.
+	// Counted, if set, records the jobs that Count finds, and Apply then changes no other jobs. Without it, an
+	// older job that enters a selected state after the count can be changed in place of a counted job. Apply
+	// consumes the set.
 	Counted *bulkstore.IDSet
-	// Brief lets an entry name its job if the plan has only one. It also joins more than 20 entries
-	// into one, so that the action cannot flush the audit log.
+	// Brief makes the audit entry name the job if the plan contains only one. It also merges more than 20 entries
+	// into one, so that a single action cannot push everything else out of the audit log.
 	Brief bool
 
 	counts    []call // the calls for which Count has found jobs
@@ -45,13 +54,13 @@ type Part struct {
 	Jobs  int64 // 0 until they are counted
 }
 
-// call is the parts of a queue that one call of the client covers. Jobs move between waiting, delayed
-// and active, so these states share a call.
+// call is the work that one bulk call of the client does: one or more parts of the same queue. The states waiting,
+// delayed and active share a call, because jobs keep moving between them.
 type call struct {
 	queue  string
 	states []queue.State
 	jobs   int64           // 0 until they are counted
-	start  *store.Snapshot // of the count
+	start  *store.Snapshot // the queue at the time of the count
 }
 
 func (c call) state() queue.State {
@@ -98,12 +107,12 @@ func (p Plan) Total() (n int64) {
 	return n
 }
 
-// Exceeds reports whether the plan has over 10 % more jobs than the operator expects. It serves
-// callers that count again when the answer comes.
+// Exceeds reports whether the plan contains over 10 % more jobs than the operator expects. It is for callers that
+// count again when the confirmation arrives.
 func (p Plan) Exceeds(expected int64) bool { return p.Total()-expected > expected/10 }
 
-// filterOf returns the filter for a call, after earlier calls had done jobs. It returns false if
-// these have used up the limit.
+// filterOf returns the filter for the call c. done is the number of jobs that earlier calls have handled. It
+// returns false if those calls have used up the plan's limit.
 func (p Plan) filterOf(c call, done int64) (queue.Filter, bool) {
 	f := p.Filter
 	f.IDs = p.IDs[c.queue]
@@ -112,7 +121,8 @@ func (p Plan) filterOf(c call, done int64) (queue.Filter, bool) {
 			return f, false
 		}
 	}
-	// A confirmed job that has moved may be missing from the second count.
+	// Normally the call is limited to the number of counted jobs. But a confirmed job that was changing its state
+	// may be missing from the second count, so that number could be too low.
 	followsConfirmed := p.confirmed && slices.Contains(bulkstore.UnfinishedStates, c.states[0])
 	if c.jobs > 0 && !followsConfirmed && (f.Limit == 0 || f.Limit > int(c.jobs)) {
 		f.Limit = int(c.jobs)
@@ -120,7 +130,8 @@ func (p Plan) filterOf(c call, done int64) (queue.Filter, bool) {
 	return f, true
 }
 
-// Count returns the plan with only the parts that have jobs, and with their numbers.
+// Count counts the matching jobs. It returns the plan with the number of jobs in each part, and without the empty
+// parts.
 func (o Operator) Count(ctx context.Context, p Plan) (Plan, error) {
 	var parts []Part
 	var total int64
@@ -163,15 +174,15 @@ func (o Operator) Count(ctx context.Context, p Plan) (Plan, error) {
 	return p, nil
 }
 
-// KeepTo limits a counted plan to the jobs of an earlier count, whose Counted had this text. It
-// serves callers that count again when the answer comes.
+// KeepTo limits a counted plan to the jobs of an earlier count. counted is the text form of that count's Counted.
+// It is for callers that count again when the confirmation arrives.
 func (p *Plan) KeepTo(counted string) {
 	p.Counted = bulkstore.ParseIDSet(counted)
 	p.confirmed = p.Counted.Exact()
 }
 
-// CountedAt returns a time after which no job of a counted plan came, by the clock of Store.Now.
-// The plan must have jobs.
+// CountedAt returns a time by which all jobs of a counted plan had arrived, by the clock of Store.Now. The caller
+// later passes it to Rewind. The plan must contain jobs.
 func (o Operator) CountedAt(ctx context.Context, p Plan) (time.Time, error) {
 	if p.Counted.Exact() { // the set keeps later jobs out, and two clocks cannot be compared exactly
 		return o.Client.Store().Now(ctx)
@@ -181,8 +192,8 @@ func (o Operator) CountedAt(ctx context.Context, p Plan) (time.Time, error) {
 	return time.UnixMilli(last.start.Millis).Add(-ahead), err
 }
 
-// Rewind makes a counted plan leave out the jobs that were enqueued or have ended after asked, a
-// time from CountedAt. It serves callers that count again when the answer comes.
+// Rewind makes a counted plan leave out the jobs that were enqueued or have ended after asked, which is a time from
+// CountedAt. It is for callers that count again when the confirmation arrives.
 func (o Operator) Rewind(ctx context.Context, p *Plan, asked time.Time) error {
 	for _, c := range p.counts {
 		ahead, err := o.clockAhead(ctx, c.queue)
@@ -211,20 +222,23 @@ func (o Operator) clockAhead(ctx context.Context, q string) (time.Duration, erro
 // Step is one batch of Apply.
 type Step struct {
 	Queue  string
-	IDs    []string       // of the jobs that it has changed
-	States []queue.State  // that these had
+	IDs    []string       // the jobs that the step has changed
+	States []queue.State  // the previous state of each of these jobs
 	Failed []queue.Result // jobs that it could not change
 	Left   []string       // jobs that have moved to a state that the plan does not cover
 }
 
-// Apply carries out a plan in batches, and writes the audit log when the loop ends. It ends after
-// an error. A counted plan changes no more jobs than it has counted, and none that came after the
-// count. Another plan changes all matching jobs that exist when it gets to their queue. Both follow a
-// job that moves between waiting, delayed and active, as far as the plan has these states.
+// Apply carries out a plan in batches, and yields a Step for each batch. It stops after an error, and writes the
+// audit log when the loop ends.
 //
-// A cancel or a removal ends the strict jobs of a queue after its other jobs: see bulkstore.SetAside.
-// A retry takes the jobs of undo steps after the other jobs of all queues: see bulkstore.UndoJobs.
-// If a counted plan retries or edits only one job, that job is kept after its end, as with ChangeJob.
+// A counted plan changes no more jobs than were counted, and no job that arrived after the count. A plan that was
+// not counted changes all matching jobs that exist when Apply reaches their queue. Both kinds of plan follow a job
+// that moves between waiting, delayed and active, as far as the plan covers these states.
+//
+// A cancel or a removal ends the jobs of strict groups after the other jobs of their queue (see
+// bulkstore.SetAside). A retry handles the jobs of undo steps after the other jobs of all queues (see
+// bulkstore.UndoJobs). If a counted plan retries or edits only one job, that job is kept after it ends, as with
+// ChangeJob.
 func (o Operator) Apply(ctx context.Context, p Plan) iter.Seq2[Step, error] {
 	return func(yield func(Step, error) bool) {
 		resumed := cmp.Or(o.Client.CallOptions().Resumed, bulkstore.NewResumedFlows()) // one record for all queues
@@ -250,13 +264,13 @@ func (o Operator) Apply(ctx context.Context, p Plan) iter.Seq2[Step, error] {
 	}
 }
 
-// application is one run of Apply.
+// application holds the state of one run of Apply.
 type application struct {
 	Plan
 	client  *queue.Client
 	yield   func(Step, error) bool
 	entries []store.AuditEntry
-	entryOf map[Part]int // by queue and state
+	entryOf map[Part]int // the index in entries, by queue and state
 	done    int64
 	undo    *bulkstore.UndoJobs
 }
@@ -310,7 +324,7 @@ func (p Plan) statesOf(q string) (states []queue.State) {
 	return states
 }
 
-// report yields a step. It returns false if Apply must end.
+// report counts the changed jobs for the audit log, and yields them as a Step. It returns false if Apply must end.
 func (a *application) report(q string, p queue.Progress, err error) bool {
 	for i, id := range p.IDs {
 		a.note(q, p.States[i], id)

@@ -11,20 +11,20 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// A search is the fields Payload and Meta of a Selection. Even the number of its hits tells what
-// jobs contain, so callers allow it only to the role payload. The role read sees the audit log, which
-// therefore never gets its texts.
+// A search selects jobs by their content, with the fields Payload and Meta of a Selection. Even the number of
+// matches reveals what jobs contain, so callers allow a search only to users with the role payload. For the same
+// reason the audit log, which the role read can see, never records the search texts.
 
 // Searches reports whether a selection looks at payloads or metadata.
 func (s Selection) Searches() bool { return s.Payload != "" || len(s.Meta) > 0 }
 
-// CheckPayload checks a text for Selection.Payload that an operator has given. An empty one would
-// select all jobs.
+// CheckPayload checks a text that an operator has given for Selection.Payload. It refuses an empty text, because
+// that would select all jobs.
 func CheckPayload(text string) error {
 	return rule(text != "" && len(text) <= store.MaxSearchText, fmt.Sprintf("must be a part of the payload: 1 to %d bytes", store.MaxSearchText))
 }
 
-// AddPair returns m with one more value of Selection.Meta.
+// AddPair parses one KEY=VALUE text of Selection.Meta, and returns m with that pair added.
 func AddPair(m queue.Meta, pair string) (queue.Meta, error) {
 	key, value, ok := strings.Cut(pair, "=")
 	if !ok {
@@ -60,8 +60,8 @@ func (s Selection) meta() queue.Meta {
 	return queue.MetaOf(pairs)
 }
 
-// SearchWords describes the search of a selection, such as `payload "4711"`. Without texts that is
-// `payload (hidden)`.
+// SearchWords describes the search of a selection, such as `payload "4711"`. If texts is false, the description is
+// `payload (hidden)` instead.
 func (s Selection) SearchWords(texts bool) (parts []string) {
 	add := func(name, text string) {
 		if !texts {

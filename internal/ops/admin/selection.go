@@ -15,8 +15,12 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Selection is a filter for jobs as an operator writes it. The tags describe it in the HTTP API.
-// Each field has a row in Fields, except those of a search: see search.go.
+// Operators narrow a list or a bulk action with filters such as "kind mail.send, since 90m". The same filters exist
+// as flags, as parameters of the HTTP API and in the dashboard's form. The table Fields defines each filter once,
+// so that all three accept the same values and describe them with the same words.
+
+// Selection is a filter for jobs, in the text form that an operator writes. The struct tags document it in the HTTP
+// API. Each field has a row in Fields, except Payload and Meta, which search.go handles.
 type Selection struct {
 	Kind   string `json:"kind,omitempty" doc:"Only these kinds, between commas."`
 	Group  string `json:"group,omitempty" doc:"Only the jobs of this group; - selects those without one."`
@@ -34,13 +38,13 @@ type Selection struct {
 // Field describes a field of Selection.
 type Field struct {
 	Name      string
-	Arg, Help string // of its flag
-	List      bool   // it takes several values between commas
+	Arg, Help string // for the help of its flag
+	List      bool   // it takes several values, separated by commas
 	In        func(*Selection) *string
-	Check     func(value string) error // says "must be ..."
+	Check     func(value string) error // the error has the form "must be ..."
 }
 
-// Fields has the fields of Selection, in their order.
+// Fields describes the fields of Selection, in the order of the struct.
 var Fields = []Field{{
 	Name: "kind", Arg: "KINDS", Help: "only these kinds; repeatable", List: true,
 	In:    func(s *Selection) *string { return &s.Kind },
@@ -96,7 +100,7 @@ func IsAge(text string) bool {
 	return err == nil
 }
 
-// Select returns the selection that has text(name) in each of Fields.
+// Select builds a selection by calling text with the name of each of Fields.
 func Select(text func(name string) string) (s Selection) {
 	for _, f := range Fields {
 		*f.In(&s) = text(f.Name)
@@ -104,7 +108,7 @@ func Select(text func(name string) string) (s Selection) {
 	return s
 }
 
-// Values returns what a selection has in this field.
+// Values returns the values of this field in s: none, one, or several if the field is a list.
 func (f Field) Values(s Selection) []string {
 	if text := *f.In(&s); text != "" && !f.List {
 		return []string{text}
@@ -125,7 +129,7 @@ type Fault struct {
 	Rule         error
 }
 
-// Faults checks all values.
+// Faults checks all values of the selection, and returns the invalid ones.
 func (s Selection) Faults() (all []Fault) {
 	for _, f := range Fields {
 		for _, value := range f.Values(s) {
@@ -137,7 +141,8 @@ func (s Selection) Faults() (all []Fault) {
 	return append(all, s.searchFaults()...)
 }
 
-// Resolve is Filter by the clocks of Redis. It reads them only if the selection has an age.
+// Resolve converts the selection to a filter, in which an age such as 90m counts back from the time of Redis. It
+// reads the clocks of Redis only if the selection contains an age.
 func (s Selection) Resolve(ctx context.Context, space *store.Store) (queue.Filter, error) {
 	if !IsAge(s.Since) && !IsAge(s.Until) {
 		return s.Filter(time.Time{}, nil), nil
@@ -146,7 +151,7 @@ func (s Selection) Resolve(ctx context.Context, space *store.Store) (queue.Filte
 	return s.Filter(now, ahead), err
 }
 
-// Filter converts a selection that has no faults. Ages count back from now.
+// Filter converts a valid selection to a queue.Filter. An age such as 90m counts back from now.
 func (s Selection) Filter(now time.Time, ahead store.Ahead) queue.Filter {
 	when := func(text string) time.Time {
 		if ago, err := input.Duration(text); err == nil {

@@ -12,9 +12,13 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 )
 
-// SetAside finds the strict jobs among some jobs of a queue, or for a retry those of undo steps. The
-// caller skips these for now, and changes them in the order of LastFirst after all others: see
-// bulkstore.SetAside and bulkstore.UndoJobs.
+// Some jobs of a Batch must be changed after all others. If a cancel removed the first job of a strict group first,
+// the next job would start before the cancel reached it. And a retry must handle a flow's undo steps ("when:
+// failed") last, when the flow knows whether its failed steps are retried too. So the caller first passes all ids
+// to SetAside, then changes the other jobs, and ends with LastFirst.
+
+// SetAside notes which of these jobs must be changed last: for a cancel or a removal the jobs of strict groups, and
+// for a retry the jobs of undo steps. See bulkstore.SetAside and bulkstore.UndoJobs.
 func (b *Batch) SetAside(ctx context.Context, q string, ids []string) error {
 	if b.action.Name == store.ActionRetry {
 		_, err := b.undo.Take(ctx, b.operator.Client.Store(), q, ids)

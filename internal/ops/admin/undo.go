@@ -8,7 +8,9 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// retryUndoJobs retries the jobs that the calls of a plan have left for its end.
+// retryUndoJobs is the last part of a bulk retry. It retries the jobs of undo steps, which Apply has skipped so
+// far. An undo step runs when earlier steps of its flow have failed. Its jobs come last, because only then does the
+// flow know whether those earlier steps are retried too (see bulkstore.UndoJobs).
 func (a *application) retryUndoJobs(ctx context.Context) {
 	for q, ids := range a.undo.All() {
 		var step queue.Progress

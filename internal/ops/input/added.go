@@ -10,8 +10,13 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 )
 
-// ReadAdded adds the jobs in r to an attempt. r has the forms and encodings of a job file. The
-// error of a bad job names its line and is a Discard. That of a failed read is a plain one.
+// A running job can add jobs to a later step of its flow. If the handler is an external program, it writes these
+// jobs as JSON, and the node must read them. A mistake in that JSON would recur in each attempt, so it ends the job
+// without a retry.
+
+// ReadAdded reads jobs from r, and records them as added by the attempt a. r may use any form and encoding of a job
+// file (see Jobs). For an invalid job, the error names the line and is marked with jobrun.Discard. A failed read
+// returns an ordinary error, so that the attempt can be retried.
 func ReadAdded(r io.Reader, a jobrun.Attempt) error {
 	for t := newWholeInput(r); ; {
 		text, err := t.next()
@@ -37,7 +42,7 @@ func addJob(a jobrun.Attempt, text []byte) error {
 	case err == nil:
 		return jobrun.AddJob(a, step, payload)
 	case len(text) > 1 && (text[0] == 0 || text[1] == 0):
-		return checkText(text) // it names the encoding
+		return checkText(text) // its error says that the text is UTF-16
 	case len(text) > 0 && text[0] == '{' && !json.Valid(text):
 		return broken(text)
 	}

@@ -8,7 +8,11 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Limits of one chunk, which is in memory or sent to Redis at a time.
+// A file or an upload can contain more jobs than fit in memory. So a bulk enqueue reads them in chunks, and sends
+// each chunk to Redis. An invalid job does not end the reading. It stays in its chunk with its error and its line
+// number, so that the caller can report it and go on.
+
+// A chunk ends when it reaches one of these limits: a number of jobs, or the total size of their payloads.
 const (
 	ChunkJobs  = 1000
 	chunkBytes = 4 << 20
@@ -18,18 +22,18 @@ const (
 type Item struct {
 	Place   Place
 	Request queue.Request
-	Key     string // its own idempotency key, see NewKeyedJobs
-	Err     error  // the job is bad
-	Warning error  // about a job that is stored all the same
+	Key     string // the job's own idempotency key, see NewKeyedJobs
+	Err     error  // why the job is invalid, or nil
+	Warning error  // a fault that does not keep the job from being stored
 
-	StopsGroup bool // it is not stored, and later jobs of its group may depend on it; see Stops
+	StopsGroup bool // the job is not stored, and later jobs of its group may depend on it; see Stops
 }
 
 // Chunk is some jobs in the order of the input.
 type Chunk struct {
 	Items []Item
-	Bytes int64 // of the input until here
-	Err   error // that ended the reading
+	Bytes int64 // how much of the input has been read so far
+	Err   error // the error that ended the reading, such as io.EOF
 }
 
 // NewJobs reads from r.
@@ -38,9 +42,9 @@ func NewJobs(r io.Reader) *Jobs { return &Jobs{Lines: NewLines(r), scope: InJob}
 // NewKeyedJobs is NewJobs for jobs that may have their own idempotency keys.
 func NewKeyedJobs(r io.Reader) *Jobs { return &Jobs{Lines: NewLines(r), scope: InJob | withKey} }
 
-// Chunk returns the jobs that can be read without waiting, and at least one: if a program
-// writes one line a minute each job is stored at once. base has their defaults. The chunk
-// reuses the memory of spare, which may be nil.
+// Chunk waits for one job, and returns it with the jobs that can be read without further waiting. So if a program
+// writes one line a minute, each job is stored at once. base contains the defaults of the jobs. The chunk reuses
+// the memory of spare, which may be nil.
 func (t *Jobs) Chunk(base queue.Request, spare []Item) Chunk {
 	c := Chunk{Items: spare[:0]}
 	size := 0
@@ -71,11 +75,11 @@ func (t *Jobs) Chunk(base queue.Request, spare []Item) Chunk {
 	}
 }
 
-// Place is the place of a job in the input.
+// Place is the position of a job in the input, for error messages.
 type Place struct {
 	N       int // number of the job, from 1
-	Line    int // of its start
-	Element int // of an array, from 1; 0 without one
+	Line    int // the line in which the job begins
+	Element int // its position in a JSON array, from 1; 0 outside an array
 }
 
 // To describes the places from p to last: "lines 3 to 5", "element 7 (line 1)".

@@ -15,7 +15,11 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// stepFields are the fields that a line of a flow has besides those of a job.
+// Users can describe a flow in a file or an upload, with one JSON object on each line. The first line that names a
+// step defines that step. If the step is a batch, each further line with its name adds one job. The lines go into a
+// flows.Draft, and the flow starts only after the last line, so that a mistake in any line starts nothing.
+
+// stepFields are the fields that a line of a flow may contain in addition to the fields of a job.
 var stepFields = []string{"step", "batch", "after", "inputs", "when", "adds_to"}
 
 // LineError is the fault of one line of a flow. It is an ErrBadInput.
@@ -28,15 +32,15 @@ func (e *LineError) Error() string { return e.Place.To(e.Place) + ": " + e.Err.E
 
 func (e *LineError) Unwrap() []error { return []error{e.Err, queue.ErrBadInput} }
 
-// ReadFlow reads all lines of a flow file into d, and starts the flow. It stops at the first bad
-// line with a *LineError. allow, which may be nil, is asked for the queue and the group of each step. Its
-// errors, and those of r and of Redis, are returned as they are. The caller abandons d.
+// ReadFlow reads all lines of a flow file into d, and starts the flow. It stops at the first invalid line, and
+// returns a *LineError. allow, which may be nil, is called with the queue and the group of each step. Errors from
+// allow, from r and from Redis are returned unchanged. After an error, the caller must abandon d.
 func ReadFlow(ctx context.Context, r io.Reader, d *flows.Draft, allow func(queue, group string) error) (*flows.Flow, error) {
 	return readFlowLines(ctx, newWholeInput(r), d, allow)
 }
 
-// ReadFlowUpload is ReadFlow for an r that itself fails in an endless line. It reads a long line
-// to its end, so the caller can tell the two apart.
+// ReadFlowUpload is ReadFlow for a reader that itself fails if a line never ends. It reads an overlong line to its
+// end, so that the caller can tell an overlong line from an endless line.
 func ReadFlowUpload(ctx context.Context, r io.Reader, d *flows.Draft, allow func(queue, group string) error) (*flows.Flow, error) {
 	return readFlowLines(ctx, NewJobs(r), d, allow)
 }
@@ -66,7 +70,7 @@ type flowReader struct {
 	draft *flows.Draft
 	allow func(queue, group string) error
 	steps map[string]definedStep
-	last  flows.Definition // of the last line; a local variable would be allocated for each line
+	last  flows.Definition // reused for each line, because a local variable would be allocated each time
 }
 
 type definedStep struct {
@@ -75,10 +79,11 @@ type definedStep struct {
 	batch bool
 }
 
-// bad gives a fault the place of the current line.
+// bad returns err as a LineError for the current line.
 func (f *flowReader) bad(err error) error { return &LineError{f.lines.place, err} }
 
-// blame is bad for an error of the draft, unless that is an error of Redis.
+// blame attributes an error of the draft to the current line if the input has caused it. Other errors, such as a
+// failure of Redis, are returned unchanged.
 func (f *flowReader) blame(err error) error {
 	if errors.Is(err, queue.ErrBadInput) || errors.Is(err, queue.ErrTooLarge) {
 		return f.bad(err)
@@ -100,7 +105,7 @@ func (f *flowReader) line(ctx context.Context, text []byte) error {
 	}
 	step, defined := f.steps[d.Name]
 	if !defined {
-		if fields.get("retention") != nil && d.Request.Retention == 0 { // the draft refuses any other
+		if fields.get("retention") != nil && d.Request.Retention == 0 { // the draft refuses any other retention
 			f.draft.Warn(fmt.Sprintf("step %s: its retention of 0 has no effect: a job is kept as long as its flow", d.Name))
 		}
 		return f.define(ctx, *d)
@@ -124,7 +129,7 @@ func (f *flowReader) define(ctx context.Context, d flows.Definition) error {
 	case r.Kind == webhook.Kind.Name() && r.Group == jobdata.HostGroup:
 		err = fmt.Errorf("group %q: the jobs of a batch share one group, so write its name", r.Group)
 	default:
-		_ = PrepareWebhook(r) // for the attempts; there is no payload to check
+		_ = PrepareWebhook(r) // only sets the default attempts; there is no payload to check
 	}
 	if err != nil {
 		return f.bad(err)
@@ -143,7 +148,7 @@ func (f *flowReader) define(ctx context.Context, d flows.Definition) error {
 	return f.blame(err)
 }
 
-// prepareJob refuses a webhook that cannot be sent: the flow would fail halfway.
+// prepareJob refuses a webhook that cannot be sent, because the flow would otherwise fail halfway.
 func prepareJob(r *queue.Request) error {
 	if err := PrepareWebhook(r); err != nil {
 		return fmt.Errorf("payload of the webhook: %w", err)
@@ -151,7 +156,7 @@ func prepareJob(r *queue.Request) error {
 	return nil
 }
 
-// checkJob refuses a later line of a step, unless it only adds a job to a batch.
+// checkJob checks a line that names a step which is already defined. Such a line may only add a job to a batch.
 func (s definedStep) checkJob(name string, fields fieldValues) error {
 	if !s.batch {
 		return fmt.Errorf(`step %q is defined in %s: for more jobs it needs "batch":true there`, name, s.place.To(s.place))

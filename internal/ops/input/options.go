@@ -8,7 +8,11 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Scope is a set of the things that can have an option.
+// An option of a job, such as its priority or its timeout, can be given as a flag, as a JSON field, or in a row of
+// an outbox. One table defines the name, the rule and the help of each option, so that all these ways accept the
+// same values. optiontypes.go contains the parser for each type of value.
+
+// Scope says where an option is allowed: in a job, a step of a flow, a schedule, or several of these.
 type Scope int
 
 // The scopes. A row of an outbox has the options of a job.
@@ -16,14 +20,14 @@ const (
 	InJob Scope = 1 << iota
 	InStep
 	InSchedule
-	withKey // beside InJob: it may have keyField
+	withKey // combined with InJob: the job may also contain keyField
 
 	everywhere = InJob | InStep | InSchedule
 )
 
 // Option is an option of a job as users write it: as a flag, and as a field in JSON.
 type Option struct {
-	Name string // of the field; the flag has - for _
+	Name string // the JSON field; the flag is spelt with - in place of _
 	In   Scope
 	Help string // of the flag
 	Doc  string // of the field in OpenAPI; default: Help as a sentence
@@ -35,9 +39,9 @@ func OptionsIn(s Scope) []Option {
 	return slices.DeleteFunc(slices.Clone(Options), func(o Option) bool { return o.In&s == 0 })
 }
 
-// Options is the table from which flags, JSON fields, their schemas and the column of an outbox
-// are made. An option has a second row if it has another rule or help in a schedule. Kind, queue
-// and payload are not options: each way in has its own place for them.
+// Options is the table from which the flags, the JSON fields, their schemas and the options column of an outbox are
+// derived. An option has a second row if its rule or its help differs in a schedule. Kind, queue and payload are
+// not in the table, because each interface takes them in its own way.
 var Options = []Option{
 	{Name: "delay", In: InJob | InStep, Value: duration(Duration, func(j *job) *time.Duration { return &j.Delay }),
 		Help: "due that long from now, by Redis's clock, such as 90s, 1h30m or 2d",

@@ -15,10 +15,14 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// Each job option in options.go must be read from a flag, read from JSON, written as JSON and described in OpenAPI.
+// How that is done depends only on the type of its value. So there is one constructor for each type here, such as
+// duration, integer and choice, and a row of the table only has to call one of them.
+
 type job = queue.JobOptions
 
-// Value reads and writes the value of an option. Each function below makes it for one type, and
-// takes a function that returns the address of the option's field.
+// Value reads and writes the value of an option. The constructors below take an argument field, which returns the
+// address of the option's field in a job.
 type Value struct {
 	Word    string   // stands for the value in the help, such as DURATION; "bool" for a flag without a value
 	Choices []string // the allowed values, or nil
@@ -29,7 +33,8 @@ type Value struct {
 	Get     func(j *job) any                // returns the value for JSON, or nil if it is not set
 }
 
-// newValue makes a Value that counts as set unless its field is zero.
+// newValue builds a Value from a parser for flags, and a decoder and an encoder for JSON. The option counts as not
+// set if its field is zero.
 func newValue[T any](word, schema string, field func(*job) *T, parse func(string) (T, error), decode func([]byte) (T, error), encode func(T) any) Value {
 	return Value{
 		Word: word, Schema: schema,
@@ -46,7 +51,8 @@ func newValue[T any](word, schema string, field func(*job) *T, parse func(string
 
 const stringSchema = `{"type":"string"}`
 
-// quoted reads a JSON string with parse. The example helps those who write a number.
+// quoted turns parse into a decoder for a JSON string. Its error shows the example, to help users who have written
+// a number instead.
 func quoted[T any](example string, parse func(string) (T, error)) func([]byte) (T, error) {
 	return func(raw []byte) (v T, _ error) {
 		if raw[0] != '"' {
@@ -62,7 +68,8 @@ func key(word string, parse func(string) (string, error), field func(*job) *stri
 	return newValue(word, stringSchema, field, parse, quoted("17", parse), asIs)
 }
 
-// duration is written in whole milliseconds, as Redis stores it. A negative one counts as not set.
+// duration returns the Value of a duration. It is written in whole milliseconds, as Redis stores it. A negative
+// duration counts as not set.
 func duration(parse func(string) (time.Duration, error), field func(*job) *time.Duration) Value {
 	return newValue("DURATION", stringSchema, field, parse, quoted("90s", parse), func(d time.Duration) any {
 		if d < 0 {
@@ -81,7 +88,7 @@ func timestamp(field func(*job) *time.Time) Value {
 	})
 }
 
-// choice is one of some names. stored converts a name for the field.
+// choice returns the Value of an option that must be one of names. stored converts a name to the type of the field.
 func choice[T comparable](word string, names []string, stored func(string) T, field func(*job) *T) Value {
 	last := len(names) - 1
 	rule := errors.New("must be " + strings.TrimPrefix(strings.Join(names[:last], ", ")+" or "+names[last], " or "))
@@ -105,7 +112,8 @@ func asName[T ~string](name string) T { return T(name) }
 
 func asGrowth(name string) queue.Growth { return queue.Growth(name[:1]) }
 
-// integer is a whole number in an inclusive range from 0 up. stored converts it for the field.
+// integer returns the Value of a whole number from least to most. least must not be negative, because -1 stands for
+// an invalid number. stored converts the number to the type of the field.
 func integer[T any](least, most int64, stored func(int) T, field func(*job) *T) Value {
 	check := Between(least, most)
 	parse := func(s string) (T, error) {
@@ -142,7 +150,8 @@ func boolean(raw []byte) (bool, error) {
 	return raw[0] == 't', nil
 }
 
-// metadata adds pairs to those that the job has, so that a flag can be repeated.
+// metadata returns the Value of the option meta. It adds pairs to the job's existing pairs, so that the flag can be
+// repeated.
 func metadata() Value {
 	add := func(j *job, pairs map[string]string) error {
 		j.Meta = jobdata.MergeMeta(j.Meta, queue.MetaOf(pairs))
@@ -173,7 +182,7 @@ func metadata() Value {
 // stringPairs reads an object of strings. A pair with the value null counts as not given.
 func stringPairs(raw []byte) (map[string]string, error) {
 	pairs := map[string]string{}
-	if string(raw) == "[]" { // PHP writes an empty object so
+	if string(raw) == "[]" { // this is how PHP encodes an empty object
 		return nil, nil
 	}
 	if raw[0] != '{' {

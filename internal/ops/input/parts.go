@@ -6,7 +6,9 @@ import (
 	"iter"
 )
 
-// The functions of this file read JSON in place. It must be valid, without white space around it.
+// A bulk enqueue parses very many small JSON objects, and a json.Decoder needs more time for a job than Redis does.
+// So these functions split JSON into its parts without decoding or copying the values. They check nothing: the JSON
+// must be valid, and must have no white space around it.
 
 // Fields returns the names and values of an object.
 func Fields(object []byte) iter.Seq2[string, []byte] {
@@ -43,8 +45,7 @@ func Length(value []byte) (n int) {
 	return n
 }
 
-// cutValue splits the inside of an object or array after its first key or value. A json.Decoder
-// takes longer for a job than Redis does.
+// cutValue takes the inside of an object or an array, and splits it after its first key or value.
 func cutValue(text []byte) (value, rest []byte) {
 	for i, depth := 0, 0; ; i++ {
 		switch c := text[i]; {
@@ -64,7 +65,7 @@ func cutValue(text []byte) (value, rest []byte) {
 	}
 }
 
-// Unquote reads a string.
+// Unquote returns the text of a JSON string.
 func Unquote(raw []byte) string {
 	if bytes.IndexByte(raw, '\\') < 0 {
 		return string(raw[1 : len(raw)-1])

@@ -13,11 +13,16 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// Job files come from many tools. They may contain one object on each line, one large JSON array, or indented
+// objects, and may be UTF-8 or UTF-16. They can also be of any size. The two readers here cut such an input into
+// lines (Lines) or into the texts of single jobs (Jobs), in bounded memory. They keep track of the position, so
+// that an error can name its line.
+
 // Sizes in bytes.
 const (
 	MaxLine    = 2 * queue.DefaultMaxPayload // enough for a payload of full size as base64
 	ReadBuffer = 256 << 10
-	maxSkipped = 128 << 20 // of a longer line, to get to the next one
+	maxSkipped = 128 << 20 // how much of an overlong line is skipped in search of the next line
 )
 
 const byteOrderMark = "\xef\xbb\xbf"
@@ -33,7 +38,7 @@ type Lines struct {
 	stopAtLong bool // ErrLongLine is the end of the input, so the rest of that line is not read
 }
 
-// NewLines reads from r. It adds no buffer to a bufio.Reader of ReadBuffer bytes.
+// NewLines reads from r. If r is a bufio.Reader of at least ReadBuffer bytes, no second buffer is added.
 func NewLines(r io.Reader) *Lines { return &Lines{r: bufio.NewReaderSize(r, ReadBuffer)} }
 
 // Number is the number of the last line.
@@ -45,7 +50,7 @@ var ErrLongLine = fmt.Errorf("longer than %d bytes; a payload may have %d", MaxL
 // ErrEndlessLine ends an input in which a line or an element is too long even to be skipped.
 var ErrEndlessLine = fmt.Errorf("has no end within %d MiB; a line or an element may have %d bytes", maxSkipped>>20, MaxLine)
 
-// checkEnd returns ErrEndlessLine if too much was read since a number of bytes.
+// checkEnd returns ErrEndlessLine if more than maxSkipped bytes were read after the offset since.
 func (l *Lines) checkEnd(since int64, line int) error {
 	if l.bytes-since > maxSkipped {
 		return fmt.Errorf("line %d %w", line, ErrEndlessLine)
@@ -59,8 +64,8 @@ func Interrupted(err error) bool {
 	return network || errors.Is(err, io.ErrUnexpectedEOF)
 }
 
-// begin detects UTF-16 by the first bytes. Other text is not read through plaintext, whose
-// buffer is small and would make small chunks of jobs.
+// begin detects UTF-16 by its byte order mark, and then converts the input with package plaintext. Other text is
+// read directly, because the small buffer of plaintext would lead to small chunks of jobs.
 func (l *Lines) begin() {
 	if l.begun {
 		return
@@ -71,8 +76,8 @@ func (l *Lines) begin() {
 	}
 }
 
-// Next returns the next line without its end. It is valid until the next call. After
-// ErrLongLine the next call continues with the following line.
+// Next returns the next line without its line ending. The bytes are valid until the next call. After ErrLongLine,
+// the next call continues with the following line.
 func (l *Lines) Next() ([]byte, error) {
 	l.begin()
 	l.long = l.long[:0]
@@ -112,17 +117,17 @@ func (l *Lines) Ready() bool {
 	return bytes.IndexByte(b, '\n') >= 0
 }
 
-// Jobs reads the JSON text of one job after the other in bounded memory: an object a line, the
-// elements of an array, or objects over several lines, as jq writes them. The first line of
-// the last form has only the bracket, so that an incomplete line does not spoil the next ones.
+// Jobs reads the JSON text of one job after the other, in bounded memory. It accepts one object on each line, the
+// elements of an array, and objects that span several lines, as jq writes them. Outside an array, an object may
+// span lines only if its first line is just "{". Otherwise one incomplete line would swallow the lines after it.
 type Jobs struct {
 	*Lines
 	scope  Scope
 	array  bool // inside a JSON array
 	place  Place
-	start  int64 // of the current line, as bytes counts
-	since  int64 // where the search for the current text began
-	column int64 // of the text in its first line, from 0
+	start  int64 // the offset at which the current line begins
+	since  int64 // the offset at which the search for the current text began
+	column int64 // where the text begins in its first line, from 0
 }
 
 // newWholeInput is NewJobs for an input that fails as a whole at its first bad line.
@@ -134,8 +139,8 @@ func newWholeInput(r io.Reader) *Jobs {
 
 var errOpenArray = errors.New("the JSON array is incomplete")
 
-// next returns the next text. It is valid until the next call, which can also follow
-// ErrLongLine and errOpenArray.
+// next returns the text of the next job, which is valid until the next call. Reading can continue after ErrLongLine
+// and errOpenArray.
 func (t *Jobs) next() ([]byte, error) {
 	t.begin()
 	t.since = t.bytes
@@ -171,7 +176,8 @@ func (t *Jobs) next() ([]byte, error) {
 	return line, err
 }
 
-// skip returns the first byte after blanks and the commas of an array, without reading it.
+// skip passes over white space, byte order marks and the commas of an array. It returns the next byte without
+// consuming it.
 func (t *Jobs) skip() (byte, error) {
 	for {
 		if err := t.checkEnd(t.since, t.n+1); err != nil {
@@ -201,8 +207,8 @@ func (t *Jobs) marked() bool {
 	return string(rest) == byteOrderMark[1:]
 }
 
-// value reads a JSON value up to its last bracket, or to the comma or line end after it. begun
-// is its part that was read already.
+// value reads a JSON value up to its closing bracket or, if it has none, up to the next comma or line end. begun is
+// the part of the value that was already read.
 func (t *Jobs) value(begun string) ([]byte, error) {
 	t.long = append(t.long[:0], begun...)
 	depth, quoted, escaped, tooLong := len(begun)/2, false, false, false
@@ -236,7 +242,7 @@ func (t *Jobs) value(begun string) ([]byte, error) {
 			t.long = append(t.long, c)
 		}
 		switch {
-		case c == '\n': // a string cannot contain it
+		case c == '\n': // a JSON string cannot contain a line break
 			quoted, escaped = false, false
 		case escaped:
 			escaped = false
@@ -250,7 +256,8 @@ func (t *Jobs) value(begun string) ([]byte, error) {
 			if depth--; depth > 0 {
 				break
 			}
-			t.array = t.array && (c == '}' || t.long[0] == '[') // the last bracket of the object is missing
+			// a "]" that closes an object ends the array; the object's "}" is missing
+			t.array = t.array && (c == '}' || t.long[0] == '[')
 			return text()
 		}
 	}
@@ -266,7 +273,8 @@ func (t *Jobs) ready() bool {
 	return bytes.IndexByte(bytes.TrimLeft(b, " \t\r\n"), '\n') >= 0
 }
 
-// locate gives an error at a byte of the last text its line and position.
+// locate takes an error at a byte of the last text, and rewrites its position as a line and byte of the whole
+// input.
 func (t *Jobs) locate(text []byte, err error) error {
 	b, ok := errors.AsType[*byteError](err)
 	if !ok {

@@ -1,5 +1,5 @@
-// Package input reads what users write: durations, times, and jobs and flows as JSON. The command
-// line and the HTTP API share it, so both accept the same and give the same messages.
+// Package input parses what users write: durations, times, and jobs and flows as JSON. The command
+// line and the HTTP API share it, so that both accept the same input and give the same messages.
 package input
 
 import (
@@ -40,7 +40,7 @@ const maxReplicas = math.MaxInt16
 // CheckReplicas checks a number of replicas to wait for.
 var CheckReplicas = Between(0, maxReplicas)
 
-// Duration reads Go durations from 0 to 100 years, which can begin with days of 24 hours.
+// Duration reads a duration from 0 to 100 years, in Go's syntax. It may begin with days of 24 hours, as in 2d12h.
 func Duration(s string) (time.Duration, error) { return jobdata.ParseDuration(s) }
 
 // Positive reads a duration of at least 1 ms.
@@ -111,7 +111,7 @@ func uniqueFor(s string) (time.Duration, error) {
 	return d, err
 }
 
-// Group reads the name of a group. It refuses an empty one, like uniqueKey.
+// Group reads the name of a group. It refuses an empty name, for the same reason as uniqueKey.
 func Group(s string) (string, error) { return s, Rule(jobdata.CheckGroup(s)) }
 
 // Rate reads a rate such as 50/s, or 0 for none.
@@ -120,7 +120,8 @@ func Rate(s string) (queue.Rate, error) {
 	return r, Rule(err)
 }
 
-// Expect reads the expect of a schedule. "" is none.
+// Expect reads the setting "expect" of a schedule, which says when the schedule counts as late. The value is a
+// duration, "auto" or "off". An empty text gives 0.
 func Expect(s string) (time.Duration, error) {
 	if d, isWord := map[string]time.Duration{"": 0, "auto": jobdata.ExpectAuto, "off": jobdata.ExpectOff}[s]; isWord {
 		return d, nil

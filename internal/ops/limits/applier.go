@@ -16,9 +16,14 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// Each node that declares limits calls Applier.Step at its start and then at intervals, because a rollout or a loss
+// of data in Redis can leave the queues with other limits. Most steps are cheap: they compare the app's stamp and a
+// sample of its queues with the node's own limits. If they differ, the node lists the live nodes to learn whether
+// its limits should win (decide), and then writes them (deploy). The package comment in set.go gives the rules.
+
 const (
 	checkEvery  = 5 * time.Second
-	checkQueues = 10                     // that a check samples, to notice a master that has lost its data
+	checkQueues = 10                     // how many queues a check samples, to notice a master that has lost its data
 	waitPerNode = 200 * time.Millisecond // so all nodes together list the nodes at most 5 times a second
 	againSoon   = 100 * time.Millisecond
 	afterError  = time.Second
@@ -31,16 +36,17 @@ type Applier struct {
 	Client *queue.Client
 	Log    zerolog.Logger
 
-	checked   bool   // all its queues had their declarations at the last step
-	overruled string // the revision that the log has named as the deciding one
+	checked   bool   // at the last step, all the node's queues contained its declarations
+	overruled string // the winning revision of which the log has already warned
 	compared  string // what the node declared when it last agreed with the other files without an app
-	warned    bool   // that those files differ
+	warned    bool   // the log has already warned that those files differ
 
-	unrecorded []store.DeclaredChange // of this step
+	unrecorded []store.DeclaredChange // the changes of this step that are not in the audit log yet
 }
 
-// Step writes the limits of self if they are not in force and should be. self has Name, Session, App,
-// Revision, ScheduleSet and Limits. Step returns the time until the next step, also with an error.
+// Step writes the limits of the node self if they should be in force and are not. In self, the fields Name,
+// Session, App, Revision, ScheduleSet and Limits must be set. Step returns the time until the next step, even with
+// an error.
 func (a *Applier) Step(ctx context.Context, self queue.NodeInfo) (time.Duration, error) {
 	file := self.ScheduleSet + " " + Stamp(self.Limits)
 	if !scheduler.IsUnnamed(self.App) || a.compared == file {
@@ -52,7 +58,7 @@ func (a *Applier) Step(ctx context.Context, self queue.NodeInfo) (time.Duration,
 	}
 	a.compared = ""
 	p, wait, err := a.decide(ctx, self)
-	if wait > 0 { // saves the nodes of an old version the rest
+	if wait > 0 { // this node may not write, for example because it runs an old version
 		return wait, err
 	}
 	stamp, err := a.check(ctx, p)
@@ -70,7 +76,8 @@ func (a *Applier) Step(ctx context.Context, self queue.NodeInfo) (time.Duration,
 	return checkWait(p.nodes), nil
 }
 
-// check sets a.checked if a plan is in force, and returns the stored stamp.
+// check sets a.checked to whether the plan p is in force, and returns the stamp that is stored in Redis. If the
+// previous check has passed, it reads only a random sample of the queues.
 func (a *Applier) check(ctx context.Context, p plan) (stamp string, err error) {
 	s, names := a.Client.Store(), p.queues()
 	if a.checked {
@@ -98,7 +105,8 @@ func (a *Applier) check(ctx context.Context, p plan) (stamp string, err error) {
 	return stamp, nil
 }
 
-// decide lists the nodes, and returns what self should write. wait is 0 only if it may write.
+// decide lists the live nodes, and returns the plan that self should write. If self may not write, wait is the time
+// until the next step. Otherwise wait is 0.
 func (a *Applier) decide(ctx context.Context, self queue.NodeInfo) (p plan, wait time.Duration, err error) {
 	p = ownPlan(self)
 	if p.nodes, err = a.Client.Nodes(ctx); err != nil {
@@ -107,7 +115,7 @@ func (a *Applier) decide(ctx context.Context, self queue.NodeInfo) (p plan, wait
 	if !slices.ContainsFunc(p.nodes, func(n queue.NodeInfo) bool {
 		return n.Session == self.Session && n.App == self.App && n.Revision == self.Revision && sameLimits(n, self)
 	}) {
-		return p, max(againSoon, checkWait(p.nodes)/20), nil // its next heartbeat describes it
+		return p, max(againSoon, checkWait(p.nodes)/20), nil // the list is outdated until the node's next heartbeat
 	}
 	warning := scheduler.FilesDiffer(self, p.nodes)
 	if warning != "" && !a.warned {
@@ -139,14 +147,17 @@ func checkWait(nodes []queue.NodeInfo) time.Duration {
 	return max(checkEvery, time.Duration(len(nodes))*waitPerNode)
 }
 
-// watchWait is for merged files, which can differ for good. Any of their nodes can act when one
-// leaves, so together they list the nodes about once a second.
+// watchWait returns the time until the next step while the files without an app differ, which can last
+// indefinitely. When one of their nodes leaves, any other node can update the limits. So each node waits longer in
+// a larger cluster, and together they list the nodes about once a second.
 func watchWait(nodes []queue.NodeInfo) time.Duration {
 	return max(checkWait(nodes), rand.N(2*time.Second)*time.Duration(len(unnamedNodes(nodes))))
 }
 
-// deploy writes the limits of a plan. With everywhere it also looks in all other queues for
-// declarations that the app has dropped. A queue that fails does not stop the others.
+// deploy writes the limits of a plan. With everywhere, it also searches all other queues for declarations that the
+// app has dropped. A failure in one queue does not stop the others.
+//
+// It calls decide again after it has read the queues, so that an old node cannot undo the work of a new node.
 func (a *Applier) deploy(ctx context.Context, self queue.NodeInfo, first plan, everywhere bool) (time.Duration, error) {
 	s, names := a.Client.Store(), first.queues()
 	if everywhere {
@@ -164,7 +175,7 @@ func (a *Applier) deploy(ctx context.Context, self queue.NodeInfo, first plan, e
 	if everywhere {
 		err = a.setStamp(ctx, p, unfinished)
 	}
-	if err == nil { // before the declarations, so that a later version finds them
+	if err == nil { // register the queues first, so that a later version of the app finds the declarations
 		err = s.Register(ctx, p.queues()...)
 	}
 	if err != nil {
@@ -212,7 +223,8 @@ func (a *Applier) setStamp(ctx context.Context, p plan, stamp string) error {
 	return nil
 }
 
-// write changes the declarations of a queue, notes that for the audit log, and logs the overrides that hide them.
+// write changes the declarations of one queue, and notes the change for the audit log. It logs a warning if an
+// operator's override hides a declared value.
 func (a *Applier) write(ctx context.Context, self queue.NodeInfo, p plan, q string, change []store.Declaration) (done bool, err error) {
 	s := a.Client.Store()
 	if done, err = s.Declare(ctx, q, change); !done {
@@ -230,8 +242,8 @@ func (a *Applier) write(ctx context.Context, self queue.NodeInfo, p plan, q stri
 	return true, nil
 }
 
-// Forget removes the declarations of a queue whose apps have no live node, and returns the names
-// of their settings. Overrides stay.
+// Forget removes a queue's declarations that belong to apps without a live node. It returns the names of the
+// affected settings. The overrides of operators stay.
 func Forget(ctx context.Context, c *queue.Client, q string) (settings []string, err error) {
 	for {
 		found, err := c.Store().Declarations(ctx, []string{q})

@@ -14,16 +14,20 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// Before a node writes limits, it must work out what each queue should contain. That depends on more than its own
+// file: another app may own a setting, files without an app are merged, and the removal of a limit may have to
+// wait. A plan gathers these facts and computes the changes for each queue. applier.go writes them.
+
 // plan is what a node should put in force.
 type plan struct {
-	owners   []string // the stored names of its app
+	owners   []string // the names under which the node's app is stored
 	limits   Set
 	stamp    string
 	all      apps
-	nodes    []queue.NodeInfo             // the live ones
-	unnamed  []queue.NodeInfo             // those whose limits it merges, the newest first
-	verdicts map[string]scheduler.Verdict // by owner, on the limits that nobody declares
-	since    time.Time                    // when their removal began to wait
+	nodes    []queue.NodeInfo             // all live nodes
+	unnamed  []queue.NodeInfo             // the nodes without an app, whose limits are merged; the newest first
+	verdicts map[string]scheduler.Verdict // by owner: whether limits that no live node declares may be removed
+	since    time.Time                    // when the removal of those limits began to wait
 }
 
 // ownPlan returns the plan of a node that knows of no others.
@@ -31,7 +35,7 @@ func ownPlan(self queue.NodeInfo) plan {
 	return plan{owners: []string{self.App}, limits: self.Limits, stamp: Stamp(self.Limits), all: apps{self.App: self}}
 }
 
-// merge makes it the plan of all files without an app.
+// merge turns p into the common plan of all nodes whose files name no app. merged contains their limits.
 func (p *plan) merge(ctx context.Context, s *store.Store, merged Set) error {
 	p.owners = []string{scheduler.DefaultApp, scheduler.LimitsOnlyApp}
 	p.limits, p.stamp, p.unnamed = merged, Stamp(merged), unnamedNodes(p.nodes)
@@ -52,7 +56,8 @@ func (p *plan) merge(ctx context.Context, s *store.Store, merged Set) error {
 
 func (p plan) queues() []string { return slices.Collect(maps.Keys(p.limits)) }
 
-// sparingStamp is the stamp while some limits stay only because of the verdicts: "STAMP MS OWNER...".
+// sparingStamp returns the stamp to store while some limits are spared, which means that no node declares them but
+// p.verdicts does not allow their removal yet. Its form is "STAMP MS OWNER...", where MS is p.since.
 func (p plan) sparingStamp() string {
 	stamp := fmt.Sprintf("%s %d", p.stamp, p.since.UnixMilli())
 	for _, owner := range p.owners {
@@ -65,7 +70,8 @@ func (p plan) sparingStamp() string {
 
 func (p plan) hasStamp(stamp string) bool { return stamp == p.stamp || stamp == p.sparingStamp() }
 
-// changes returns what must change in the declarations of a queue, and whether a removal has to wait.
+// changes returns what must change in the declarations of a queue. spared reports that a removal has to wait. If
+// several apps declare a setting, its current owner comes first, then this node's app, then the others by name.
 func (p plan) changes(d store.Declarations) (changed []store.Declaration, spared bool) {
 	for _, s := range store.Settings {
 		old := d.Fields[s.Name]
@@ -88,8 +94,8 @@ func (p plan) changes(d store.Declarations) (changed []store.Declaration, spared
 	return changed, spared
 }
 
-// auditEntries returns the audit entries of the values that self has changed, one for each node whose
-// declarations are the cause.
+// auditEntries returns the audit entries for the values that self has changed. A change is attributed to the node
+// that declares the new value, which need not be self. There is one entry for each such node.
 func (p plan) auditEntries(self queue.NodeInfo, q string, changed []store.Declaration) (entries []store.DeclaredChange) {
 	texts := map[string][]string{} // by session
 	for _, d := range changed {

@@ -12,6 +12,10 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// A node can declare a limit that never takes effect, because a newer node of its app or another app declares a
+// different value. A queue can also keep a limit whose app has no live node left. Neither case causes an error, so
+// they are reported to operators as problems. Differences that may be part of a running rollout are left out.
+
 // Problem says why the declared limits of a queue need an operator.
 type Problem struct{ Queue, Title, Detail, Advice string }
 
@@ -54,7 +58,7 @@ func Problems(nodes []queue.NodeInfo, now time.Time) []Problem {
 	return sorted
 }
 
-// conflicts finds the values of merged files that a newer file overrules, by queue.
+// conflicts returns, by queue, a problem for a value in a file without an app that a newer such file overrules.
 func conflicts(unnamed []queue.NodeInfo, merged Set, now time.Time) map[string]Problem {
 	found := map[string]Problem{}
 	for _, n := range unnamed {
@@ -93,7 +97,8 @@ func Abandoned(q queue.QueueInfo, isGone func(app string) bool) (p Problem, foun
 	}, true
 }
 
-// differences calls found for each value of a that b does not have. other is that of b, or "".
+// differences calls found for each limit that node a declares, and that node b declares differently or not at all.
+// own is the value of a, and other is the value of b, or "".
 func differences(a, b queue.NodeInfo, found func(q, setting, own, other string)) {
 	for q, values := range a.Limits {
 		for _, s := range store.Settings {

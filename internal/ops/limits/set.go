@@ -1,22 +1,27 @@
-// Package limits puts the limits that nodes declare in force.
+// Package limits applies the queue limits, such as a rate or a capacity, that nodes declare in their
+// configuration. During a rollout, old and new nodes declare different limits at the same time, and
+// the new limits must win.
 //
-// A node lists its limits in its description. Of the live nodes of an app, the one with the highest
-// revision decides, as for schedules. It and the nodes with the same limits write them to the
-// queues. They do that themselves, so they need no sweeper, and can do it before their first claim.
+// Each node publishes its limits in its description. Among the live nodes of an app, the node with
+// the highest revision decides, as it does for schedules. That node, and any node with the same
+// limits, writes them to the queues. The nodes do not leave this to the sweeper, so that the limits
+// can be in force before they claim their first job.
 //
-// The limits of files that name no app are merged: see scheduler.DefaultApp. Each of their nodes
-// writes all of them.
+// The limits of configuration files that name no app are merged (see scheduler.DefaultApp). Each
+// node with such a file writes all the merged limits.
 //
-// A queue keeps each declared value and its app beside the effective value: see configure.lua. If
-// two apps declare a setting, the one that has it keeps it for as long as it has a live node.
+// A queue stores each declared value and its app beside the effective value (see configure.lua). If
+// two apps declare the same setting, the app that was first keeps it as long as it has a live node.
 //
-// An old node cannot undo a new one. A node describes itself before it writes. A writer reads the
-// queues first and the nodes second, and Redis refuses its write if a declaration has changed since.
+// An old node cannot undo the work of a new node, for three reasons. A node publishes its
+// description before it writes. A writer reads the queues first and the list of nodes second. And
+// Redis refuses a write if the declaration has changed since it was read.
 //
-// The shared meta has a stamp for each app: a hash of the limits that were written last. Another
-// stamp tells a node that the app may have declarations in queues that it does not name. While
-// merged files differ or a removal waits, the stamp has a suffix. So it is that of no node, and all
-// keep watching the list of nodes.
+// The shared hash "meta" stores a stamp for each app, which is a hash of the limits that were
+// written last. If the stamp differs from a node's own, the app may have left declarations in queues
+// that this node does not name, so the node searches all queues. While merged files differ or a
+// removal waits, the stamp gets a suffix. It then matches no node, so that all nodes keep watching
+// the list of nodes.
 package limits
 
 import (
@@ -32,13 +37,14 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// MaxQueues is how many queues a node can declare. Its heartbeats carry their limits.
+// MaxQueues is the number of queues for which a node can declare limits. There is a maximum because the node's
+// heartbeats carry these limits.
 const MaxQueues = 1000
 
-// Set is the limits of one version of an app, as in NodeInfo.Limits.
+// Set holds the limits of one version of an app, by queue and then by setting, as in NodeInfo.Limits.
 type Set = map[string]map[string]string
 
-// NewSet returns the set of these limits, and all their faults.
+// NewSet converts limits by queue to a Set, and returns an error for each invalid name or value.
 func NewSet(all map[string]queue.Limits) (set Set, faults []error) {
 	if len(all) > MaxQueues {
 		return nil, []error{fmt.Errorf("limits of %d queues: must be at most %d", len(all), MaxQueues)}
@@ -61,7 +67,7 @@ func NewSet(all map[string]queue.Limits) (set Set, faults []error) {
 	return set, faults
 }
 
-// Stamp returns a text that equal sets share. It is "" for an empty one.
+// Stamp returns a hash of a set, by which nodes compare their limits. It returns "" for an empty set.
 func Stamp(set Set) string {
 	if len(set) == 0 {
 		return ""
@@ -70,11 +76,12 @@ func Stamp(set Set) string {
 	return fmt.Sprintf("%.8x", sha256.Sum256(text))
 }
 
-// apps has the deciding node of each app, by its stored name.
+// apps maps the stored name of each app to the node that decides its limits.
 type apps = map[string]queue.NodeInfo
 
-// deciders returns the newest node of each app. merged has the limits of the files without an app,
-// and each value is also in the Limits of the stored name that its file has.
+// deciders returns the newest node of each app, and the merged limits of the files without an app. Such files are
+// stored under default app names. In all, the Limits of a default name are replaced by the merged values that come
+// from the files with that name.
 func deciders(nodes []queue.NodeInfo) (all apps, merged Set) {
 	all = newestNodes(nodes)
 	for app, n := range all {
@@ -144,7 +151,8 @@ func newestNodes(nodes []queue.NodeInfo) apps {
 
 func sameLimits(a, b queue.NodeInfo) bool { return maps.EqualFunc(a.Limits, b.Limits, maps.Equal) }
 
-// declaration returns what a node wants in the declared field of a queue, or "".
+// declaration returns the text that a node wants stored as the declaration of a queue's setting: "VALUE APP". It
+// returns "" if the node does not declare that setting.
 func declaration(n queue.NodeInfo, q string, s store.Setting) string {
 	var l queue.Limits
 	if text := n.Limits[q][s.Name]; text == "" || s.Parse(&l, text) != nil {

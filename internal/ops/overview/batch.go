@@ -20,7 +20,13 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// queuesPerCall is the most hash tags in one call of survey.lua. For a cluster see surveyEach.
+// A namespace can contain thousands of queues, and the overview looks at them twice a second. With one command for
+// each value, an open dashboard would send thousands of commands a second to Redis. So reads are bundled into calls
+// of survey.lua, in two ways. The function survey reads the same keys of many queues. And batchingClient turns the
+// pipelines of ordinary client code into such calls.
+
+// queuesPerCall is the largest number of queues (hash tags) in one call of survey.lua. For a Redis Cluster, see
+// surveyEach.
 const queuesPerCall = 170
 
 const commandsPerCall = 300
@@ -30,8 +36,9 @@ var surveySource string
 
 var surveyScript = store.NewScript("survey", surveySource)
 
-// survey calls a function of survey.lua once, for the first of these queues. It returns at least
-// one reply. The reply for a queue with a key of the wrong type is nil. The function "dead" is the script of package deadstore.
+// survey runs the named function of survey.lua for as many of these queues as fit in one call, starting with the
+// first. It returns one reply for each queue that it has read, and at least one. The reply is nil for a queue with
+// a key of the wrong type. For the function "dead", it runs the script of package deadstore instead.
 func survey(ctx context.Context, s *store.Store, function string, queues []*queueState, keyNames []string, args ...any) (store.Reply, error) {
 	script := surveyScript
 	if function == "dead" {
@@ -50,8 +57,8 @@ func survey(ctx context.Context, s *store.Store, function string, queues []*queu
 
 func first[T any](all []T, n int) []T { return all[:min(n, len(all))] }
 
-// batchingClient returns a client that uses the connections of c, counts its commands, and sends
-// a pipeline of reads as one script.
+// batchingClient returns a client that uses the connections of c, charges its commands to the budget b, and sends a
+// pipeline of reads as one script call.
 func batchingClient(ctx context.Context, c *queue.Client, b *budget) *queue.Client {
 	front := redis.NewClient(&redis.Options{PoolSize: 1})
 	front.AddHook(batcher{c.Store(), front, b})
@@ -62,14 +69,15 @@ func batchingClient(ctx context.Context, c *queue.Client, b *budget) *queue.Clie
 	return batching
 }
 
-// batcher is a hook that passes all commands of front to another client.
+// batcher is a go-redis hook on the client front, which never connects by itself. The hook forwards all commands of
+// front to the real store.
 type batcher struct {
 	to     *store.Store
 	front  *redis.Client
 	budget *budget
 }
 
-// counterKey is the key of an *atomic.Int64 in a context, which counts its commands.
+// counterKey is the context key of an *atomic.Int64 that counts the commands sent with that context.
 type counterKey struct{}
 
 func (b batcher) count(ctx context.Context, n int) {
@@ -114,10 +122,10 @@ func (b batcher) ProcessPipelineHook(redis.ProcessPipelineHook) redis.ProcessPip
 	}
 }
 
-// batchable are the commands whose replies setReply knows.
+// batchable lists the commands that can go into a script call, because setReply can convert their replies.
 var batchable = strings.Fields("get hexists hget hgetall hlen hmget llen lrange pttl scard sismember time zcard zrange zscore")
 
-// send runs the first commands, and returns their number.
+// send runs as many of the commands as fit in one call, starting with the first, and returns their number.
 func (b batcher) send(ctx context.Context, cmds []redis.Cmder) (int, error) {
 	keys, args, tags := []string{}, []any{"command", 1}, map[string]bool{}
 	key := b.to.Keys.Shared("meta") // TIME takes the key of the command before it

@@ -12,8 +12,13 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// Some pages need data that a Snapshot does not contain, such as a list of jobs. If many people keep such pages
+// open, Redis must not get more work for each of them. So Cached shares each read among all its callers, and
+// repeats expensive reads less often. The type budget counts all commands of a Monitor, so that its background
+// tasks can hold back when the pages need many.
+
 const (
-	cacheRate    = 6 // commands a second for reading values again
+	cacheRate    = 6 // commands a second that all entries together may use to stay fresh
 	cacheEntries = 100
 	minAge       = 400 * time.Millisecond
 	unusedAfter  = 5 * time.Second
@@ -35,16 +40,18 @@ type entry struct {
 	previous       any // the value of the last read, or nil
 }
 
-// Cached shares one call of read between all callers with the same key, who must not change the
-// value. read must use the client that it gets, and only for reading. A value is read again after
-// 0.4 s, or later if the values in use would otherwise cost more than 6 commands a second.
-// If ctx ends first, Cached returns the previous value if there is one, and the read goes on.
+// Cached shares one call of read among all callers with the same key. They must not change the value. read must use
+// only the client that it gets, and only for reading.
+//
+// A value is read again after 0.4 s, or later if the values in use would otherwise cost more than 6 commands a
+// second. If ctx ends before the read does, Cached returns the previous value if there is one, and the read
+// continues.
 func Cached[T any](ctx context.Context, m *Monitor, key string, read func(context.Context, *queue.Client) (T, error)) (value T, err error) {
 	e, isNew := m.cache.get(key)
 	if isNew {
 		go func() {
 			defer close(e.done)
-			defer func() { // as net/http does: a page must not end the node
+			defer func() { // a panic while serving a page must not end the node, as in net/http
 				if p := recover(); p != nil {
 					e.err = &jobrun.PanicError{Value: p, Stack: debug.Stack()}
 				}
@@ -75,7 +82,7 @@ func (m *Monitor) Expire(key string) {
 	}
 }
 
-// get returns the entry of a key. The caller fills a new one.
+// get returns the entry of a key. If the entry is new, the caller must fill it.
 func (c *cache) get(key string) (e *entry, isNew bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -96,7 +103,8 @@ func (c *cache) get(key string) (e *entry, isNew bool) {
 	return c.entries[key], true
 }
 
-// expired gives each entry an equal share of cacheRate.
+// expired reports whether the value should be read again. Each entry gets an equal share of cacheRate. For example,
+// with 3 entries in use, a value whose read took 4 commands is kept for 2 s.
 func (e *entry) expired(now time.Time, entries int) bool {
 	select {
 	case <-e.done:
@@ -120,14 +128,15 @@ const (
 	budgetBurst = 16
 )
 
-// budget is a token bucket for commands. It only counts; optional work waits while it is empty.
+// budget is a token bucket for Redis commands. It never blocks a command. Optional work checks it, and waits while
+// it is empty.
 type budget struct {
 	mu     sync.Mutex
 	tokens float64
 	at     time.Time
 }
 
-// add returns the new number of tokens.
+// add adds n tokens, which is negative for commands that were sent, and returns the new number of tokens.
 func (b *budget) add(n int) float64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -6,8 +6,12 @@ import (
 	"time"
 )
 
-// refusedWithin is how long a refusal keeps a queue among the problems. Under load a full queue is
-// often a few jobs below its capacity.
+// A queue with a capacity refuses new jobs once it holds that many unfinished jobs. Its producers then get errors,
+// so an operator must know. The rule here reports such a queue, and chooses its advice by why the jobs stay: they
+// are delayed, the queue is paused, or workers are lacking.
+
+// refusedWithin is how long a queue still counts as full after it has refused a job. The count alone is not enough,
+// because under load a full queue is often a few jobs below its capacity.
 const refusedWithin = time.Minute
 
 // AdviceFull says what to do about a queue that is at its capacity.
@@ -15,7 +19,7 @@ func AdviceFull(name string) string {
 	return "add workers, slow its producers down, or raise the capacity: kelpie queues limit " + name + " --capacity N"
 }
 
-// open counts the jobs that a capacity limits.
+// open counts the unfinished jobs, which are the jobs that a capacity limits.
 func (q *Queue) open() int64 { return q.Waiting + q.Delayed + q.Active }
 
 func (s *Snapshot) full(q *Queue) *Problem {
@@ -45,7 +49,8 @@ func (s *Snapshot) full(q *Queue) *Problem {
 	return p
 }
 
-// noteFullRedis changes the advice to retry or reschedule a job, which a full Redis refuses.
+// noteFullRedis extends advice that says to retry or reschedule jobs. A full Redis refuses both, so the operator
+// must free memory first.
 func (s *Snapshot) noteFullRedis(p *Problem) {
 	isAtLimit := s.Redis.MaxBytes > 0 && s.Redis.Bytes >= s.Redis.MaxBytes
 	full := isAtLimit || s.Redis.isFull

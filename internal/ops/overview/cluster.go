@@ -19,17 +19,22 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// cluster is what the reader knows of the shared keys.
+// Each poll begins with what concerns the whole namespace: the nodes, the sweeper, the audit log and the silences.
+// ("Cluster" here means the nodes, and not a Redis Cluster.) One pipeline reads the nodes, and a cheap indicator of
+// change for everything else, such as the newest entry of the audit log. The larger reads are repeated only when
+// their indicator changes.
+
+// cluster is what the reader knows of the shared keys, which belong to no single queue.
 type cluster struct {
 	parts          map[string]part
-	descriptions   map[string]queue.NodeInfo // by their JSON, which is slow to parse with many queues
+	descriptions   map[string]queue.NodeInfo // a cache by JSON text, because parsing is slow for nodes with many queues
 	live           []queue.NodeInfo
 	lost           []queue.LostNode
 	silences       map[string]store.Silence
 	noSweeperSince time.Time // by Redis's clock
 }
 
-// part is something that is read only when its version changes, and every 30 s.
+// part records the last read of something that is read again only when its version changes, or after 30 s.
 type part struct {
 	version string
 	readAt  time.Time
@@ -108,7 +113,7 @@ func (r *reader) parseNodes(beats []redis.Z, texts map[string]string, sweeper st
 	})
 }
 
-// stateOf suspects a node that has missed two heartbeats.
+// stateOf returns the state of a node that is not dead. A node is suspected once it has missed two heartbeats.
 func stateOf(n queue.NodeInfo) NodeState {
 	switch {
 	case n.HeartbeatAge > max(2*time.Duration(n.HeartbeatMS)*time.Millisecond, time.Second):
@@ -119,8 +124,8 @@ func stateOf(n queue.NodeInfo) NodeState {
 	return Running
 }
 
-// WithoutReplaced leaves out each silent session whose node runs in another one. Such a session is
-// listed after a crash or a restore, until the sweeper marks it dead.
+// WithoutReplaced leaves out each silent session of a node that is running under another session. Such an old
+// session stays in the list after a crash or a restore, until the sweeper marks it dead.
 func WithoutReplaced(nodes []queue.NodeInfo) []queue.NodeInfo {
 	runs := map[string]bool{}
 	for _, n := range nodes {
@@ -129,8 +134,10 @@ func WithoutReplaced(nodes []queue.NodeInfo) []queue.NodeInfo {
 	return filter(nodes, func(n queue.NodeInfo) bool { return stateOf(n) != Suspected || !runs[n.Name] })
 }
 
-// readSweeper inspects the lock, unless a live node holds it and it expires as usual. ttl is the
-// reply of PTTL. A node whose lock blocks is not the sweeper, so it loses that mark in live.
+// readSweeper finds out who the sweeper is, or since when there has been none. value and ttl are the replies of GET
+// and PTTL for the sweeper's lock. If a live node holds the lock and the lock expires as usual, no further read is
+// needed. Otherwise the lock is inspected. If it only blocks the election, its holder is not the sweeper, and loses
+// that mark in live.
 func (r *reader) readSweeper(ctx context.Context, live []queue.NodeInfo, value string, ttl time.Duration) error {
 	holder := slices.IndexFunc(live, func(n queue.NodeInfo) bool { return n.Sweeper })
 	if holder >= 0 && ttl >= 0 && ttl <= view.LockTTL {

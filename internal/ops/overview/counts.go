@@ -13,12 +13,17 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
+// The overview shows how many jobs each queue holds in each state, but one poll counts at most 30 queues. With more
+// queues, a poll first reads a cheap version of each queue, which is a text made of its counters. It then counts
+// the most urgent queues: those that somebody is looking at, then those whose version has changed.
+
 const (
 	countsPerCall   = 30
 	versionsPerPoll = 3 * queuesPerCall
 )
 
-// queueState is what the reader knows of one queue.
+// queueState is what the reader knows of one queue. Most fields belong to one background task, and say when it last
+// read the queue (...At) and what the queue looked like then (...For).
 type queueState struct {
 	Queue
 	version      string // at the last count
@@ -56,7 +61,8 @@ func (r *reader) readNames(ctx context.Context) error {
 	return nil
 }
 
-// readVersions finds the changed queues, unless one call can count them all.
+// readVersions marks the queues that have changed since their last count. It does nothing if there are so few
+// queues that one call counts them all.
 func (r *reader) readVersions(ctx context.Context) error {
 	if len(r.queues) <= countsPerCall {
 		return nil
@@ -89,8 +95,8 @@ func (r *reader) readChanged(ctx context.Context) (bool, error) {
 	return len(changed) > 0, r.readCounts(ctx, changed)
 }
 
-// urgency orders the queues for counting. Unchanged ones get their turn too, since some moves
-// leave the version as it is, and the last minute passes.
+// urgency ranks a queue for counting; the highest value goes first. Unchanged queues get their turn too, because
+// some changes of state leave the version as it is, and because the figures for the last minute grow old.
 func (q *queueState) urgency(now time.Time) time.Duration {
 	age := min(now.Sub(q.countedAt), time.Hour)
 	if q.shown {
@@ -132,8 +138,8 @@ func (r *reader) readCounts(ctx context.Context, queues []*queueState) error {
 	return err
 }
 
-// readHiddenAge finds the oldest job behind many removed ones, where the survey does not look.
-// After an error its age stays unknown until the next count.
+// readHiddenAge reads the age of the oldest waiting job if many removed jobs stand before it, because survey.lua
+// does not look that far. After an error, the age stays unknown until the next count.
 func (r *reader) readHiddenAge(ctx context.Context, q *queueState) {
 	if infos, err := r.store.Describe(ctx, q.Name); err == nil {
 		q.OldestWaiting = infos[0].OldestWaiting

@@ -12,19 +12,26 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// Dead jobs need an operator, but in a busy queue a few dead jobs are normal. So they are reported by cause, which
+// is a group of dead jobs with the same kind and a similar error. A cause becomes a problem when 10 of its jobs
+// have died within the last hour. One job is enough if it has probably crashed a worker, or if its queue ends fewer
+// than 100 jobs an hour. The smaller causes of a queue share one problem once they add up to 10 jobs.
+
 const (
-	manyDead     = 10  // within an hour: of one cause, or of all small ones together
+	manyDead     = 10  // dead jobs within an hour: of one cause, or of all small causes together
 	quietQueue   = 100 // jobs an hour, below which each dead job counts
-	deadProblems = 5   // of one queue
+	deadProblems = 5   // the most causes that are listed for one queue
 )
 
-// scattered is the jobs of a queue that died within the last hour, and whose causes are too small for a problem.
+// scattered counts the jobs of a queue that died within the last hour, of causes that are too small for a problem
+// of their own.
 type scattered struct {
 	jobs    int64
-	example *DeadGroup // nil if no group of the snapshot has one of them
+	example *DeadGroup // nil if none of these jobs is in a DeadGroup of the snapshot
 }
 
-// deadProblems has a problem for each of the largest causes of a queue, and one for all small causes.
+// deadProblems returns a problem for each of the largest causes of a queue, and one problem for all its small
+// causes.
 func (s *Snapshot) deadProblems(queues map[string]*Queue, silences map[string]store.Silence) (all []Problem) {
 	type list struct {
 		queue    string
@@ -58,7 +65,8 @@ func isQuiet(q *Queue) bool {
 	return q.History.Hour.Slots != nil && max(q.History.Hour.Sum().Ended(), q.LastMinute.Out) < quietQueue
 }
 
-// CanSetPayload reports that the jobs have died of their payloads, and that an edit can correct these.
+// CanSetPayload reports whether the jobs have died because of invalid payloads, and an edit can correct those
+// payloads.
 func (g DeadGroup) CanSetPayload() bool { return view.IsBadPayload(g.Example) && !g.hasFlowJob }
 
 func causeProblem(key string, g DeadGroup) Problem {
@@ -95,8 +103,8 @@ func causeProblem(key string, g DeadGroup) Problem {
 	return p
 }
 
-// forSchedule replaces the advice to retry the jobs of a schedule. A retry ignores overlap, and would
-// start all of them at once.
+// forSchedule changes the advice for dead jobs that a schedule has started: run the schedule again instead of
+// retrying them. A retry would ignore the schedule's overlap setting, and start all of them at once.
 func (s *Snapshot) forSchedule(p Problem, g DeadGroup) Problem {
 	exists := slices.ContainsFunc(s.Schedules, func(i queue.ScheduleInfo) bool { return i.Name == g.run.schedule && i.Job.Queue == g.Queue })
 	if g.run.schedule == "" || !exists && !s.Counting.Schedules || p.Action != ActionRetry && p.Action != ActionSetPayload {

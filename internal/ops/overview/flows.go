@@ -13,23 +13,27 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// A flow with a failed job stays unfinished until an operator retries, skips or removes something. The reader
+// therefore counts the flows and reads the 50 newest failed ones, and the rules here turn them into problems.
+// stuckflows.go and outdated.go do the same for flows that do not advance, and for flows with an outdated step.
+
 const (
 	flowLagAfter = time.Minute
-	judgedFlows  = 50 // of the failed ones, the newest
+	judgedFlows  = 50 // how many flows of one sort, such as failed, are examined
 )
 
 // Flows is what a Snapshot knows of flows.
 type Flows struct {
-	Used   bool                  // a flow was started in this namespace. Until then nothing is read
+	Used   bool                  // a flow was started in this namespace; until then no flows are read
 	Unread bool                  // the other fields are missing or old, for example because their master is away
 	Counts map[flows.State]int64 // nil for a viewer of some queues
-	lag    time.Duration
-	failed []failedFlow       // newest first, but those that still run before the others
-	runs   map[string]bool    // which of them still run
-	undo   map[queueKind]bool // their unfinished undo steps
+	lag    time.Duration         // how far the sweeper's work on flows is overdue
+	failed []failedFlow          // newest first, but those that still run before the others
+	runs   map[string]bool       // which of them still run
+	undo   map[queueKind]bool    // the queues and kinds of their unfinished undo steps
 
 	Searched  bool        // the first search for stuck flows has ended
-	Unchecked bool        // it has begun, and has not seen all running flows
+	Unchecked bool        // the first search has begun, but has not seen all running flows
 	stuck     []stuckFlow // oldest first
 
 	outdated []outdatedFlow // newest first
@@ -51,7 +55,7 @@ func MayUseFlow(v Viewer, queues []string) bool {
 	return !slices.ContainsFunc(queues, func(name string) bool { return !v.MayUse(name) })
 }
 
-// readFlows counts the flows every 2 s, and reads the failed ones after a change.
+// readFlows counts the flows every 2 s, and reads the failed and the outdated flows again after a change.
 func (r *reader) readFlows(ctx context.Context) (bool, error) {
 	known := &r.known.Flows
 	if !known.Used || !due(&r.flowsDue, 2*time.Second) {
@@ -101,7 +105,7 @@ func (r *reader) readFailedFlows(ctx context.Context) error {
 	return nil
 }
 
-// markUndo sets DeadGroup.Undoes. It does not change groups.
+// markUndo returns the groups with DeadGroup.Undoes set. It does not modify the slice that it gets.
 func (f Flows) markUndo(groups []DeadGroup) []DeadGroup {
 	if len(f.undo) == 0 {
 		return groups
@@ -112,8 +116,8 @@ func (f Flows) markUndo(groups []DeadGroup) []DeadGroup {
 	})
 }
 
-// problems has one problem for all flows that failed at the same step, so that an outage does
-// not send a notification for each flow.
+// problems returns all problems of flows. Flows that failed at the same step share one problem, so that an outage
+// does not cause a notification for each flow.
 func (f Flows) problems() (all []Problem) {
 	if f.lag >= flowLagAfter {
 		all = append(all, Problem{
@@ -132,7 +136,8 @@ func (f Flows) problems() (all []Problem) {
 	return append(all, f.stuckProblems()...)
 }
 
-// describe sets the texts of a problem of RuleFlow, and reports whether f has such a flow.
+// describe sets the texts of a problem of RuleFlow. It returns false if f contains no failed flow with the
+// problem's key.
 func (f Flows) describe(p *Problem) bool {
 	same := filter(f.failed, func(failed failedFlow) bool { return failed.key() == p.Key })
 	if len(same) == 0 {
@@ -168,7 +173,7 @@ func (f Flows) describe(p *Problem) bool {
 // StillRuns reports whether a problem is about a flow that has a failed job, but has not ended.
 func (f Flows) StillRuns(p Problem) bool { return p.Rule == RuleFlow && f.runs[p.Flow] }
 
-// visibleTo leaves out the flows that v may not see, and the counts, which include them.
+// visibleTo leaves out the flows that v may not see. It also drops the counts, because they include those flows.
 func (f Flows) visibleTo(v Viewer) Flows {
 	f.Counts, f.failed = nil, filter(f.failed, func(failed failedFlow) bool { return MayUseFlow(v, failed.queues) })
 	f.outdated = filter(f.outdated, func(one outdatedFlow) bool { return MayUseFlow(v, one.queues) })
@@ -176,7 +181,8 @@ func (f Flows) visibleTo(v Viewer) Flows {
 	return f
 }
 
-// redescribe returns the problems as they are with only the flows of f.
+// redescribe rewrites the problems of flows so that they mention only the flows in f. It drops a problem for which
+// no flow is left.
 func (f Flows) redescribe(problems []Problem) (kept []Problem) {
 	for _, p := range problems {
 		if p.Rule == RuleFlowOutdated && !f.describeOutdated(&p) {

@@ -14,8 +14,13 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// A queue can look healthy as a whole while one of its groups stands still, because the group is blocked by a dead
+// job or was paused and forgotten. One group can also cause the whole backlog of a queue. A queue may have very
+// many groups, so the reader looks at them only when the queue's counts suggest such a case. The rules here then
+// name the group.
+
 const (
-	stoppedGroups = 100 // that are read of the blocked, and of the paused groups of a queue
+	stoppedGroups = 100 // how many blocked groups of a queue are read, and how many paused groups
 	groupsPeriod  = 10 * time.Second
 
 	troubleGroupPaused = "group paused"
@@ -30,7 +35,7 @@ type groupFacts struct {
 	largestWaiting  int64
 }
 
-// groupVersion says which groupFacts a queue needs, and changes when they probably do. It is zero
+// groupVersion says which groupFacts a queue needs, and changes when those facts have probably changed. It is zero
 // if the queue needs none.
 type groupVersion struct {
 	blocked, paused, dead int64
@@ -44,7 +49,7 @@ func (q *Queue) groupVersion() groupVersion {
 	}
 }
 
-// readGroups reads the groupFacts of one queue.
+// readGroups reads the groupFacts of the queue that has waited longest for them.
 func (r *reader) readGroups(ctx context.Context) (bool, error) {
 	var next *queueState
 	for _, q := range r.queues {
@@ -83,7 +88,8 @@ func (r *reader) readGroups(ctx context.Context) (bool, error) {
 	return true, err
 }
 
-// blocked leads to the dead head of the blocked group with most waiting jobs.
+// blocked reports the strict groups that wait behind a dead first job (head). The problem points to the head of the
+// group with the most waiting jobs.
 func blocked(q *Queue) *Problem {
 	all := mostWaitingFirst(q.groups.blocked)
 	if len(all) == 0 || q.BlockedGroups == 0 {
@@ -114,7 +120,8 @@ func blocked(q *Queue) *Problem {
 	return p
 }
 
-// pausedGroups has its own key, so that a silence for a paused group does not hide a paused queue.
+// pausedGroups reports groups that have been paused for over an hour and hold jobs back. The problem has its own
+// key, so that silencing it does not hide a pause of the whole queue.
 func (s *Snapshot) pausedGroups(q *Queue) *Problem {
 	since := func(g queue.GroupInfo) time.Duration { return s.At.Sub(g.PausedAt) + q.Ahead }
 	all := mostWaitingFirst(filter(q.groups.paused, func(g queue.GroupInfo) bool { return g.Waiting > 0 && since(g) > pausedFor }))
@@ -133,7 +140,8 @@ func (s *Snapshot) pausedGroups(q *Queue) *Problem {
 	return p
 }
 
-// nameLargestGroup adds to the problem behind that one group has most of the waiting jobs. A few jobs are no flood.
+// nameLargestGroup adds a sentence to a problem of RuleBehind if one group holds more than half of the waiting
+// jobs. It says nothing about a group with fewer than 10 jobs.
 func nameLargestGroup(p *Problem, q *Queue) {
 	const fewest = 10
 	name, waiting := q.groups.largest, min(q.groups.largestWaiting, q.Waiting)
@@ -145,8 +153,9 @@ func nameLargestGroup(p *Problem, q *Queue) {
 
 func listLargest(q *Queue) string { return "kelpie groups list " + q.Name + " --largest 10" }
 
-// Marks returns the few words for the row of a queue: its trouble, and its paused groups. A pause is no trouble
-// in its first hour, but an operator must see it. Marks is "" if the queue has neither.
+// Marks returns a few words for the queue's row in a table: its Trouble and its number of paused groups, or "" if
+// there is neither. A paused group is no problem during its first hour, but an operator must still be able to see
+// it.
 func (q *Queue) Marks() string {
 	if q.PausedGroups == 0 {
 		return q.Trouble
@@ -158,7 +167,8 @@ func (q *Queue) Marks() string {
 	return q.Trouble + ", " + paused
 }
 
-// blameBusiestGroup adds to the problem behind that one group has nearly all active jobs.
+// blameBusiestGroup adds a sentence and advice to a problem of RuleBehind if one group runs at least 90 % of the
+// active jobs.
 func blameBusiestGroup(p *Problem, q *Queue) {
 	name, active := q.groups.busiest, min(q.groups.busiestActive, q.Active)
 	if name == queue.NoGroup || active < 2 || active*10 < q.Active*9 {

@@ -6,11 +6,15 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 )
 
-// lanesPercent is the share of its lanes from which a queue needs an operator.
+// A queue keeps the waiting jobs of each group in a lane. The number of lanes and the size of a lane are limited,
+// and a job that finds no room waits without any error. So an operator must be told when a queue reaches one of
+// these limits.
+
+// lanesPercent is the percentage of lanes in use at which the warning begins.
 const lanesPercent = 80
 
-// lanes reports jobs that find no room in a lane, and warns before all lanes are in use. The
-// warning has its own key, so that its silence does not hide the other problem.
+// lanes reports jobs that find no room in a lane, or warns that nearly all lanes are in use. The warning has its
+// own key, so that silencing it does not hide the more serious problem.
 func lanes(q *Queue) *Problem {
 	p := &Problem{Rule: RuleLanes, Action: ActionQueue, Jobs: min(q.Unsorted, q.Waiting), Advice: view.AdviceLanes(q.Name)}
 	switch {

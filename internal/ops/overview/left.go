@@ -12,22 +12,28 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/breakerstore"
 )
 
+// Jobs can wait although a worker is free. A node or worker that has just failed leaves risky jobs to others: jobs
+// that have crashed, or have only one attempt left. This gives such a job a "second opinion", in case the machine
+// is at fault. A node with an open circuit breaker leaves a whole kind to others. If the others are busy, the queue
+// seems to stall without a reason, so the rules here explain the wait.
+
 const ruleLeft Rule = "left"
 
 const (
 	leftFor    = 15 * time.Second // longer than an ordinary second opinion takes
 	leftPeriod = 5 * time.Second
-	leftKinds  = 100 // of a queue are checked
+	leftKinds  = 100 // how many kinds of a queue are checked
 )
 
 // leftJobs says that a node or worker with a free slot leaves jobs of a kind to others.
 type leftJobs struct {
 	kind  string
-	by    blame.Taker // the first that does so; "" if none does
+	by    blame.Taker // the node or worker that has done so for the longest time; "" if none does
 	since time.Time
 }
 
-// readLeft looks at one queue in which a job has failed or crashed, and jobs have waited for some time.
+// readLeft checks one queue for nodes and workers that leave jobs to others. It considers only queues in which a
+// job has failed or crashed, and in which jobs have waited for at least leftFor.
 func (r *reader) readLeft(ctx context.Context) (bool, error) {
 	due := filter(r.queues, func(q *queueState) bool {
 		waited := q.OldestWaiting + r.polledAt.Sub(q.countedAt)
@@ -56,7 +62,7 @@ func (r *reader) readLeft(ctx context.Context) (bool, error) {
 	return true, err
 }
 
-// kindsOf returns the kind of the oldest waiting job, and those that nodes and workers take from a queue.
+// kindsOf returns the kinds that nodes and workers take from a queue, and the kind of its oldest waiting job.
 func (r *reader) kindsOf(q *queueState) []string {
 	var kinds []string
 	for _, n := range r.live {
@@ -69,7 +75,8 @@ func (r *reader) kindsOf(q *queueState) []string {
 	return append(first(slices.Compact(kinds), leftKinds), q.oldestKind)
 }
 
-// whyLeft explains jobs that wait for a second opinion. More workers would not help, since one is free.
+// whyLeft explains jobs that wait for a second opinion. It does not advise more workers, because a worker is free
+// already.
 func (s *Snapshot) whyLeft(q *Queue) (why, advice string) {
 	if q.left.by == "" || q.Waiting == 0 {
 		return "", ""
@@ -80,7 +87,8 @@ func (s *Snapshot) whyLeft(q *Queue) (why, advice string) {
 		" --state waiting; to end the wait: " + stuck.BreakerOff(q.left.kind)
 }
 
-// whyPaused explains jobs that a node or worker with an open breaker leaves to busy ones.
+// whyPaused explains jobs that wait because a node or worker with an open breaker leaves them to others, which are
+// busy.
 func (s *Snapshot) whyPaused(q *Queue) (why, advice string) {
 	node, b := stuck.Pausing(s.Served, q.Name, q.oldestKind)
 	if b == nil || q.Paused {
@@ -90,7 +98,8 @@ func (s *Snapshot) whyPaused(q *Queue) (why, advice string) {
 	return why, stuck.AdvicePausing(b)
 }
 
-// leftToOthers says nothing of a pause if the node or worker is named as failing.
+// leftToOthers returns the problem for either case. It does not report an open breaker if a symptom in failing.go
+// already covers that queue and kind.
 func (s *Snapshot) leftToOthers(q *Queue) *Problem {
 	why, advice := s.whyLeft(q)
 	if why == "" || s.At.Sub(q.left.since) < leftFor {

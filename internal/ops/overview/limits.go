@@ -7,8 +7,9 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// limitProblems finds the declared limits about which live nodes disagree, and those of apps that
-// are gone. A queue has at most one such problem.
+// limitProblems warns that a queue may not have the limits that its operator expects. Nodes declare limits in their
+// configuration. Live nodes can disagree about a limit, and a limit stays in force after its app is gone. Package
+// limits finds both cases, and this function converts them to problems, at most one for each queue.
 func (s *Snapshot) limitProblems(isGone func(app string) bool) (all []Problem) {
 	var live []queue.NodeInfo
 	for _, n := range s.Nodes {

@@ -6,7 +6,9 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// lossProblems has a problem for each loss of data, until its silence is over.
+// lossProblems returns a problem for each time that Redis was found to have lost data, for example after a restart
+// without persistence. Kelpie cannot repair such a loss, so the problem stays until an operator silences it. Unlike
+// other problems, it does not come back when that silence ends.
 func (s *Snapshot) lossProblems(silences map[string]store.Silence) (all []Problem) {
 	for _, l := range s.Losses {
 		if l.Silenced && !silences[l.Key()].Until.After(s.At) {

@@ -14,13 +14,17 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
+// On a Redis Cluster, each queue lives on one of several masters. One master can be down ("away") while the others
+// work, its clock can differ, and it can carry much more load than the rest ("hot"). The overview must keep showing
+// the reachable queues, and must name the master at fault. None of this applies to a single Redis.
+
 const (
-	// A cluster allows one queue in a script, so there pipelines replace the scripts over many.
-	// So many commands of a pipeline count as one in the budget.
+	// On a Redis Cluster a script can touch only one queue, so a pipeline with one call for each queue replaces the
+	// script over many queues. pipelineSize commands of a pipeline count as one command in the budget.
 	pipelineSize           = 50
 	clusterVersionsPerPoll = 3 * pipelineSize
 
-	hotFrom = 100 // jobs a minute
+	hotFrom = 100 // jobs a minute; a master with fewer is never hot
 )
 
 // AdviceMaster says what to do about a master that does not answer.
@@ -30,15 +34,15 @@ const AdviceMaster = "start it again, or let a replica replace it; redis-cli --c
 type Master struct {
 	Addr   string   `json:"address"`
 	Away   bool     `json:"away"`
-	Shared bool     `json:"shared"` // it has the heartbeats, the schedules and the sweeper lock
+	Shared bool     `json:"shared"` // it stores the heartbeats, the schedules and the sweeper lock
 	Bytes  int64    `json:"bytes"`
 	Queues []string `json:"queues"`          // the busiest first
 	Jobs   int64    `json:"jobs_per_minute"` // of its queues
 	Share  int64    `json:"percent"`         // of the jobs of all masters
-	Hot    bool     `json:"hot"`             // it has 1.5 times the average of jobs
+	Hot    bool     `json:"hot"`             // it handles at least 1.5 times the average number of jobs
 	Advice string   `json:"advice"`          // what relieves a hot master
 
-	ahead time.Duration // its clock, of that of Snapshot.At
+	ahead time.Duration // how far its clock is ahead of Snapshot.At
 }
 
 // readMasters asks each master for its clock and memory: every 10 s, and when a queue's master has
@@ -49,7 +53,7 @@ func (r *reader) readMasters(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, r.store.Cluster.CheckTimeout())
 	defer cancel()
-	_ = r.store.Cluster.Refresh(ctx) // else the known masters are asked
+	_ = r.store.Cluster.Refresh(ctx) // if this fails, the masters known so far are asked
 	all, _ := store.OnMasters(context.WithoutCancel(ctx), r.store, func(m *store.Store) (Master, error) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*r.store.Cluster.CheckTimeout())
 		defer cancel()
@@ -68,7 +72,7 @@ func (r *reader) readMasters(ctx context.Context) {
 	}
 }
 
-// Ahead returns how far the clock of a queue is ahead of At.
+// Ahead returns how far the clock of a queue's master is ahead of s.At.
 func (s *Snapshot) Ahead(name string) time.Duration {
 	for _, m := range s.Masters {
 		if m.ahead != 0 && slices.Contains(m.Queues, name) {
@@ -89,7 +93,8 @@ func (r *reader) locate(q *Queue) {
 	}
 }
 
-// surveyEach is survey on a cluster. It marks the queues whose master is away; their reply is nil.
+// surveyEach is survey for a Redis Cluster, with one script call for each queue. It marks the queues whose master
+// is away, and returns nil as their reply.
 func surveyEach(ctx context.Context, s *store.Store, script *store.Script, function string, queues []*queueState, keyNames []string, args []any) (replies store.Reply, _ error) {
 	each := len(args) / len(queues)
 	argsOf := func(i int) []any { return append([]any{function, len(keyNames)}, args[i*each:(i+1)*each]...) }
@@ -121,10 +126,10 @@ func surveyEach(ctx context.Context, s *store.Store, script *store.Script, funct
 	return replies, nil
 }
 
-// load is the jobs of the last minute.
+// load returns how many jobs entered or left the queue in the last minute, whichever is more.
 func (q *Queue) load() int64 { return max(q.LastMinute.In, q.LastMinute.Out) }
 
-// withLoad returns a copy of the masters with these queues and their jobs.
+// withLoad returns a copy of the masters in which Queues, Jobs and Share are computed from these queues.
 func withLoad(masters []Master, queues []*Queue) []Master {
 	if len(masters) == 0 {
 		return nil
@@ -147,8 +152,8 @@ func withLoad(masters []Master, queues []*Queue) []Master {
 	return masters
 }
 
-// markHot finds the hot masters. It proposes to move the queue that evens out best between such a
-// master and the one with the fewest jobs.
+// markHot marks the hot masters, and gives each its advice. The advice names the queue whose move to the least busy
+// master would balance the two masters best.
 func markHot(masters []Master, queues []*Queue) {
 	up := filter(masters, func(m Master) bool { return !m.Away })
 	for i := range masters {
@@ -166,8 +171,8 @@ func markHot(masters []Master, queues []*Queue) {
 	}
 }
 
-// masterProblems has one problem for all masters that are away. It names no queue, since every
-// viewer sees it.
+// masterProblems returns one problem for all masters that are away. It names no queue, because users who may see
+// only some queues get it too.
 func (s *Snapshot) masterProblems() []Problem {
 	away := filter(s.Masters, func(m Master) bool { return m.Away })
 	p := Problem{Rule: RuleMaster, Action: ActionNodes, Advice: AdviceMaster, Detail: "The queues there take no jobs and run none."}

@@ -19,6 +19,10 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// When Redis runs out of memory, it refuses new jobs, and the operator needs to know quickly what to delete. So
+// from 80 % of its memory on, the reader measures the queues. The problem then names the largest queues, the states
+// of their jobs, and the commands that free the memory.
+
 const (
 	memoryDetail = "A full Redis takes no new jobs."
 
@@ -46,8 +50,8 @@ func memoryUsed(info map[string]string) int64 {
 	return 0
 }
 
-// readSizes measures the queues while Redis is short of memory: once a minute, and after a queue
-// has lost half of its jobs.
+// readSizes measures the memory of the queues, but only while Redis is short of memory. A queue is measured again
+// after a minute, or sooner if it has lost half of its jobs.
 func (r *reader) readSizes(ctx context.Context) (bool, error) {
 	isShort := memoryUsed(r.info) >= MemoryPercent || errors.Is(r.refusal, queue.ErrFull)
 	if !isShort || time.Now().Before(r.sizesDue) {
@@ -76,8 +80,8 @@ func (r *reader) readSizes(ctx context.Context) (bool, error) {
 	return true, nil // all else works without MEMORY USAGE
 }
 
-// bySize returns the queues that have jobs, the largest first. On a cluster they are those of the
-// fullest master.
+// bySize returns the queues that contain jobs, the largest first. On a Redis Cluster it returns only the queues of
+// the fullest master.
 func (s *Snapshot) bySize() []*Queue {
 	master := ""
 	if len(s.Masters) > 0 { // s.Redis describes that master, but has no address
@@ -135,7 +139,8 @@ func explainDeadJobs(p *Problem, queues []*Queue) {
 	}
 }
 
-// explainQueues names the largest queues, and says what frees the first. queues is the result of bySize.
+// explainQueues names the largest queues, and says how to free the memory of the largest. queues is the result of
+// bySize.
 func (s *Snapshot) explainQueues(p *Problem, queues []*Queue) {
 	enlarge := "raise maxmemory"
 	p.Detail, p.Advice = memoryDetail, AdviceMemory

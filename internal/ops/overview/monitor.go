@@ -1,11 +1,12 @@
-// Package overview watches a namespace for the dashboard, the events of the API, "kelpie top"
-// and "kelpie doctor", and says what needs an operator.
+// Package overview watches a namespace, and reports the problems that need an operator. It supplies
+// the dashboard, the event stream of the API, "kelpie top" and "kelpie doctor".
 //
-// A Monitor polls Redis twice a second while somebody looks, and publishes a Snapshot each time.
-// Readers never call Redis, so their number does not matter. One poll sends one command for the
-// nodes, up to three that find changed queues, and one that counts them. The rest of 20 commands
-// a second goes to Cached and to the background tasks: dead jobs, stopped groups, stuck jobs,
-// history, schedules and flows.
+// While somebody is looking, a Monitor polls Redis twice a second and publishes a Snapshot after each
+// poll. All viewers share that snapshot, so the load on Redis does not grow with their number.
+//
+// A Monitor aims at about 20 commands a second. Each poll sends one command for the nodes, up to
+// three to find the changed queues, and one to count their jobs. The rest goes to Cached and to the
+// background tasks, which read dead jobs, stopped groups, stuck jobs, history, schedules and flows.
 package overview
 
 import (
@@ -19,9 +20,9 @@ import (
 
 const (
 	pollInterval = 500 * time.Millisecond
-	linger       = 10 * time.Second      // of polling after the last look
+	linger       = 10 * time.Second      // how long polling continues after the last look
 	keepFor      = 10 * time.Minute      // after which an unused Monitor frees its memory
-	firstWait    = 25 * time.Millisecond // for the first poll
+	firstWait    = 25 * time.Millisecond // how long Snapshot waits for the first poll
 	refreshWait  = 2 * time.Second
 )
 
@@ -40,7 +41,7 @@ type Monitor struct {
 	polling   bool          // snapshot is current
 	lookedAt  time.Time
 	listeners map[chan *Snapshot]bool
-	shown     map[string]time.Time // queues, with the time of the last look
+	shown     map[string]time.Time // the queues that a page shows, with the time of the last look
 	refreshes []chan struct{}      // closed after the next whole poll
 }
 
@@ -58,8 +59,8 @@ func emptySnapshot() *Snapshot {
 	return &Snapshot{Counting: Counting{Nodes: true, Queues: true, Dead: true, History: true, Schedules: true}, Total: Queue{Counting: true}}
 }
 
-// Snapshot returns the newest snapshot, and keeps the Monitor polling for 10 s. If it was idle,
-// the call waits up to 25 ms for the first poll. The shown queues are counted before all others.
+// Snapshot returns the newest snapshot, and keeps the Monitor polling for 10 s. If the Monitor was idle, the call
+// waits up to 25 ms for the first poll. The queues named in shown are counted before all others.
 func (m *Monitor) Snapshot(shown ...string) *Snapshot {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -96,8 +97,8 @@ func (m *Monitor) Listen(ctx context.Context) <-chan *Snapshot {
 	return l
 }
 
-// Refresh empties the cache and waits up to 2 s for a new poll. Call it after an action, with
-// the queues that it changed, so that the next page shows its effect.
+// Refresh empties the cache and waits up to 2 s for a new poll. Call it after an action, with the queues that the
+// action has changed, so that the next page shows the effect.
 func (m *Monitor) Refresh(ctx context.Context, queues ...string) {
 	m.cache.clear()
 	done := make(chan struct{})
@@ -116,7 +117,7 @@ func (m *Monitor) Refresh(ctx context.Context, queues ...string) {
 	}
 }
 
-// look starts the polls. The caller holds mu.
+// look notes that somebody is looking, and starts polling if it has stopped. The caller holds mu.
 func (m *Monitor) look() {
 	switch m.lookedAt = time.Now(); {
 	case !m.running:
@@ -187,7 +188,7 @@ func (m *Monitor) poll(r *reader) {
 		if first && len(r.queues) > countsPerCall { // the tasks would take too long for the first page
 			m.publish(r.snapshot(nil))
 		}
-		forced := 1 // so that many open pages cannot stop the tasks
+		forced := 1 // at least one task runs, so that many open pages cannot starve the tasks
 		if len(refreshes) > 0 {
 			r.schedulesDue, r.flowsDue, forced = time.Time{}, time.Time{}, len(tasks)
 			r.searchAgain()
@@ -216,15 +217,15 @@ func (m *Monitor) publish(s *Snapshot) {
 	}
 }
 
-// ReadNodes returns only the nodes.
+// ReadNodes reads only the nodes, once and without a Monitor.
 func ReadNodes(ctx context.Context, c *queue.Client) ([]Node, error) {
 	r := newReader(c)
 	err := r.readCluster(ctx)
 	return r.known.Nodes, err
 }
 
-// Read returns one snapshot, as fast as Redis answers. After the time limit it stops counting
-// and returns what it has.
+// Read returns one snapshot without a Monitor, and reads as fast as Redis answers. When limit has passed, it stops
+// counting and returns what it has read so far.
 func Read(ctx context.Context, c *queue.Client, limit time.Duration) (*Snapshot, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

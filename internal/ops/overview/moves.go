@@ -10,12 +10,16 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
+// An edit that moves jobs to another queue takes several steps in Redis, which are tracked in a transfer. If the
+// edit is interrupted, the jobs may not run until the transfer is finished. The sweeper normally finishes it. A
+// transfer that is still open after a minute is reported, with the command that finishes it.
+
 const (
 	unfinishedAfter = time.Minute // the sweeper finishes a move sooner, unless it cannot reach a queue
 	movesPeriod     = 2 * time.Second
 )
 
-// readMoves reads the transfers of one queue whose meta says that it has some.
+// readMoves reads the transfers of one queue, among the queues whose meta hash says that they have open transfers.
 func (r *reader) readMoves(ctx context.Context) (bool, error) {
 	moving := filter(r.queues, func(q *queueState) bool {
 		if !q.hasMoves {
@@ -37,7 +41,8 @@ func (r *reader) readMoves(ctx context.Context) (bool, error) {
 	return true, store.Wrap("read moves", q.Name, "", err)
 }
 
-// unfinishedMove names the oldest transfer of a queue. Its command finishes all that have the same target.
+// unfinishedMove reports the oldest open transfer of a queue. The advised command finishes all transfers to the
+// same target, so the problem counts the jobs of all of them.
 func (s *Snapshot) unfinishedMove(q *Queue) *Problem {
 	if len(q.moves) == 0 {
 		return nil

@@ -7,14 +7,18 @@ import (
 	"time"
 )
 
+// Operators address nodes by name, so two running nodes with the same name cannot be drained separately. A shared
+// name can also mean that two environments, such as staging and production, use the same namespace by mistake.
+
 const ruleName Rule = "name"
 
-// sharedNameFor is how long two nodes must have run side by side. After a crash, the old session
-// is listed beside the new one for a while, but sends no heartbeats.
+// sharedNameFor is how long two nodes must have run side by side before their name is reported. The wait is needed
+// because, after a crash, a node's old session stays listed beside the new session for a while, although it sends
+// no heartbeats.
 const sharedNameFor = 15 * time.Second
 
-// nameProblems has a problem for each name that several running nodes have. A draining node does
-// not count: its successor may have started already.
+// nameProblems returns a problem for each name that several running nodes share. A draining node does not count,
+// because its successor may have started already.
 func (s *Snapshot) nameProblems() (all []Problem) {
 	nodes := map[string]int{}
 	for _, n := range s.Nodes {

@@ -17,29 +17,35 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// An outbox is a table in the user's database, whose rows a relay turns into jobs. If the relay fails or is gone,
+// the rows pile up where no queue shows them. The overview never connects to that database. It relies on what the
+// relays report, in the description of their node or directly in Redis, and turns these reports into problems.
+
 // OutboxAfter is how long a row can wait before its outbox needs an operator.
 const OutboxAfter = time.Minute
 
-// unrelayedAfter is the same for an outbox without a relay. It leaves time for a restart of the only relay.
+// unrelayedAfter replaces OutboxAfter for an outbox without a relay. It leaves time for a restart of the only
+// relay.
 const unrelayedAfter = 2 * time.Minute
 
-// stuckRowsAfter is the same for a held row. An id is reserved for 10 minutes, and then its row goes on.
+// stuckRowsAfter replaces OutboxAfter for a row that the relay holds back. It is longer than the 10 minutes for
+// which a job's id stays reserved, because a row that waits for such an id then continues by itself.
 const stuckRowsAfter = 15 * time.Minute
 
-// A stored report counts as that of a live relay for reportLive. After reportKept the outbox counts
-// as gone for good.
+// A relay counts as live for reportLive after it has stored a report. After reportKept without a report, its outbox
+// counts as gone for good.
 const (
 	reportLive = time.Minute
 	reportKept = 7 * 24 * time.Hour
 )
 
-// AdviceBadRows is shared with "kelpie doctor".
+// AdviceBadRows says what to do about rows that cannot become jobs. "kelpie doctor" uses it too.
 func AdviceBadRows(name string) string {
 	return statusCommand(name) + " shows their errors; correct each row and set its error to NULL, or delete it"
 }
 
-// statusCommand names the command that shows the rows of an outbox. The name of an outbox has no user
-// and no password, so only that of SQLite is a whole URL. A table follows it behind a #.
+// statusCommand returns the command that shows the rows of an outbox. The name of an outbox is its URL without user
+// and password, optionally followed by # and a table. So the command can contain the complete URL only for SQLite.
 func statusCommand(name string) string {
 	var table string
 	if at := strings.LastIndexByte(name, '#'); at >= 0 && strings.Contains(name, "://") && !strings.Contains(name[at:], "/") {
@@ -54,13 +60,14 @@ func statusCommand(name string) string {
 // relays are the reports of all nodes about one outbox.
 type relays struct {
 	working, failing []string // names of nodes
-	err              string   // of the first failing one
+	err              string   // the error of the first failing relay
 	full             string   // a queue whose rows wait because it is full
 	warning          string
 	rows             queue.OutboxInfo
 }
 
-// add takes the counts of a failing relay only while none works: they may be old.
+// add merges the report of one relay. The counts of a failing relay may be old, so they are used only if no relay
+// works.
 func (r *relays) add(node string, o queue.OutboxInfo) {
 	r.full, r.warning = cmp.Or(r.full, o.FullQueue), cmp.Or(r.warning, o.Warning)
 	if o.Error != "" {
@@ -77,9 +84,9 @@ func (r *relays) add(node string, o queue.OutboxInfo) {
 	r.rows.Held, r.rows.HeldMS, r.rows.Reserved = max(r.rows.Held, o.Held), max(r.rows.HeldMS, o.HeldMS), max(r.rows.Reserved, o.Reserved)
 }
 
-// outboxProblems judges each outbox once, however many nodes relay it. Bad rows, held rows and
-// warnings have keys of their own: they can stay for days, and must not hide a later outage from
-// notifications.
+// outboxProblems returns the problems of each outbox once, however many nodes relay it. Bad rows, held rows and
+// warnings are separate problems with their own keys. They can last for days, and under a shared key they would
+// suppress the notification about a later outage.
 func (s *Snapshot) outboxProblems() (all []Problem) {
 	byName := map[string]*relays{}
 	for _, n := range s.Nodes {
@@ -180,7 +187,8 @@ func (r *relays) setting(name string) (p Problem) {
 	}
 }
 
-// delay describes failing relays and old rows. Without them the problem has no title.
+// delay returns the problem for failing relays or for rows that have waited too long. If there are neither, the
+// problem's Title is empty.
 func (r *relays) delay(name string) (p Problem) {
 	var details []string
 	if oldest := time.Duration(r.rows.OldestMS) * time.Millisecond; oldest >= OutboxAfter {
@@ -206,7 +214,7 @@ func (r *relays) delay(name string) (p Problem) {
 
 var notInKey = regexp.MustCompile(`^[a-z]+://|[^A-Za-z0-9._-]+`)
 
-// outboxKey makes outbox:db-5432-shop of postgres://db:5432/shop.
+// outboxKey returns the problem key of an outbox, such as outbox:db-5432-shop for postgres://db:5432/shop.
 func outboxKey(name string) string { return string(RuleOutbox) + ":" + keyPart(name) }
 
 // keyPart turns any name into a part of a problem's key.

@@ -9,6 +9,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 )
 
+// A step of a flow can start although a job before it has failed. If an operator later retries that job, the step
+// does not run again, so its result may be outdated. The flow still completes, and nobody would notice. So such
+// flows are reported, with the command that runs the outdated steps again.
+
 // outdatedFlow is a completed flow with the first of its outdated steps.
 type outdatedFlow failedFlow
 
@@ -16,7 +20,8 @@ func (f outdatedFlow) key() string {
 	return string(RuleFlowOutdated) + ":" + f.step.Queue + ":" + f.step.Name
 }
 
-// readOutdatedFlows reads the newest ones after a change. total is the number of all.
+// readOutdatedFlows reads the newest outdated flows again if something has changed. total is the number of all
+// outdated flows.
 func (r *reader) readOutdatedFlows(ctx context.Context, total int64) error {
 	return r.readPart("outdated flows", []any{total, first(r.known.AuditLog, 1)}, func() error {
 		if total == 0 {
@@ -37,7 +42,7 @@ func (r *reader) readOutdatedFlows(ctx context.Context, total int64) error {
 	})
 }
 
-// outdatedProblems has one problem for all flows with the same outdated step.
+// outdatedProblems returns one problem for all flows that have the same outdated step.
 func (f Flows) outdatedProblems() (all []Problem) {
 	for _, one := range f.outdated {
 		if !slices.ContainsFunc(all, func(p Problem) bool { return p.Key == one.key() }) {
@@ -49,7 +54,8 @@ func (f Flows) outdatedProblems() (all []Problem) {
 	return all
 }
 
-// describeOutdated is describe for RuleFlowOutdated.
+// describeOutdated sets the texts of a problem of RuleFlowOutdated. It returns false if f contains no outdated flow
+// with the problem's key.
 func (f Flows) describeOutdated(p *Problem) bool {
 	same := filter(f.outdated, func(one outdatedFlow) bool { return one.key() == p.Key })
 	if len(same) == 0 {

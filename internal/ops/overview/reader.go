@@ -17,11 +17,16 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// reader holds what is known of a namespace. One goroutine uses it.
+// A reader does the Redis work of a Monitor, and remembers the results from one poll to the next. Reading
+// everything each time would cost too much. So poll reads only what must be current, and work spends the remaining
+// budget on background tasks, which take turns in short steps. Then snapshot combines all that is known, and runs
+// the rules that find problems.
+
+// reader holds what is known of a namespace. Only one goroutine may use it.
 type reader struct {
 	client *queue.Client
 	store  *store.Store
-	known  Snapshot // the fields that need no computing
+	known  Snapshot // the fields that come straight from Redis
 	cluster
 
 	queues        []*queueState // by name
@@ -30,13 +35,13 @@ type reader struct {
 	dead          []DeadGroup // of all queues; nil after a change
 	away          int         // queues whose master is away
 	schedulesAway []string    // queues whose schedules are missing
-	schedulesAt   time.Time   // when they were read, by the clock of Redis
+	schedulesAt   time.Time   // when the schedules were read, by the clock of Redis
 	checker       scheduler.Checker
 	flowSearch    flowSearch
 	info          map[string]string
 	refusal       error                  // why Redis has refused the last write, or nil
 	unread        map[string]failedRead  // by Unknown.What
-	inspected     chan *sentinel.Reserve // gets the result of the last inspection
+	inspected     chan *sentinel.Reserve // receives the result of the running inspection of the Sentinels
 
 	polledAt, serverDue, refusalDue, mastersDue, reserveDue, historyDue, schedulesDue, outboxesDue, flowsDue, sizesDue time.Time
 }
@@ -75,8 +80,8 @@ func (r *reader) poll(ctx context.Context, shown map[string]bool) error {
 
 // task is a part of the background work.
 type task struct {
-	what string // that it reads: see Unknown.What
-	// step does one short step, and reports whether there was one.
+	what string // what the task reads; see Unknown.What
+	// step does one short piece of the task, and reports whether there was anything to do.
 	step func(*reader, context.Context) (bool, error)
 }
 
@@ -90,8 +95,9 @@ var tasks = []task{
 	{"the kinds", (*reader).readUnserved}, {"the moves between queues", (*reader).readMoves},
 }
 
-// work runs the tasks in turn, until none has work or more returns false. A key of the wrong type makes only the
-// figures of one task unknown. A master that is away has a problem of its own.
+// work runs the tasks in turn, until no task has work left or more returns false. Two errors do not stop it. A key
+// of the wrong type only makes the figures of one task unknown. And a master that is away is reported as a problem
+// of its own.
 func (r *reader) work(ctx context.Context, more func(done int) bool) error {
 	for done, idle := 0, 0; idle < len(tasks) && more(done); {
 		t := tasks[r.nextTask]
@@ -124,7 +130,8 @@ func (r *reader) readTotalHistory(ctx context.Context) (bool, error) {
 	}
 	h, err := historystore.Of(r.store).History(ctx, jobdata.SharedName)
 	if err == nil {
-		if old := r.known.Total.History; h.Until.Equal(old.Until) && h.Week.Sum() != old.Week.Sum() { // the first fold ever
+		// the history was written for the first time, so read all queues again
+		if old := r.known.Total.History; h.Until.Equal(old.Until) && h.Week.Sum() != old.Week.Sum() {
 			for _, q := range r.queues {
 				q.historyUntil = time.Time{}
 			}
@@ -134,7 +141,8 @@ func (r *reader) readTotalHistory(ctx context.Context) (bool, error) {
 	return true, err
 }
 
-// readHistories reads the histories that are older than that of all queues.
+// readHistories reads the history of each queue whose history is not as recent as the total history of the
+// namespace.
 func (r *reader) readHistories(ctx context.Context) (bool, error) {
 	until := r.known.Total.History.Until
 	old := filter(r.queues, func(q *queueState) bool { return !q.Away && !q.historyUntil.Equal(until) })
@@ -158,8 +166,9 @@ func (r *reader) readHistories(ctx context.Context) (bool, error) {
 	return true, err
 }
 
-// readSchedules reads the schedules after a change or a tick, while one of their jobs has not
-// ended or some are missing, and every 10 s. It uses at most 4 commands, or reads 100 schedules, a second.
+// readSchedules reads the schedules every 10 s. It reads them sooner after a change or a tick, while the newest job
+// of a schedule is waiting or active, and while some schedules could not be read. After each read it pauses, so
+// that on average it uses at most 4 commands and reads at most 100 schedules a second.
 func (r *reader) readSchedules(ctx context.Context) (bool, error) {
 	moving := r.schedulesAway != nil || slices.ContainsFunc(r.known.Schedules, func(s queue.ScheduleInfo) bool {
 		return len(s.Upcoming) > 0 && s.Upcoming[0].Before(r.known.At) ||
@@ -228,7 +237,8 @@ func (r *reader) snapshot(err error) *Snapshot {
 	return &s
 }
 
-// busiestFirst compares orders of magnitude, so that rows do not change places all the time.
+// busiestFirst orders queues by their traffic, and then by their size. It compares only powers of two, so that the
+// rows of a table do not change places all the time.
 func busiestFirst(a, b *Queue) int {
 	size := func(n int64) int { return bits.Len64(uint64(n)) }
 	return cmp.Or(size(b.LastMinute.In+b.LastMinute.Out)-size(a.LastMinute.In+a.LastMinute.Out),

@@ -9,14 +9,17 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// Kelpie supports a rolling upgrade only from one release to the next. A node that is further behind can ignore
+// limits or delete dead jobs, without any error. So the overview and "kelpie doctor" name such nodes.
+
 const ruleOld Rule = "old"
 
 // AdviceOld says what to do about a node that is too old.
 const AdviceOld = "upgrade one release at a time, or stop the old node"
 
-// TooOld returns the sorted names of the nodes that are more than one release behind this program,
-// or behind another of the nodes. A draining node counts, since it can still be the sweeper and
-// serve the API. A silent one may have been replaced already.
+// TooOld returns the sorted names of the nodes that are more than one release behind this program, or behind the
+// newest of the nodes. A draining node counts, because it can still be the sweeper and serve the API. A silent node
+// does not count, because it may have been replaced already.
 func TooOld(nodes []queue.NodeInfo) []string {
 	names, _ := tooOld(slices.DeleteFunc(slices.Clone(nodes), func(n queue.NodeInfo) bool { return stateOf(n) == Suspected }))
 	return names
@@ -37,7 +40,7 @@ func tooOld(live []queue.NodeInfo) (names []string, newest int) {
 	return slices.Compact(names), newest
 }
 
-// releaseProblems has a problem for each node that is too old.
+// releaseProblems returns a problem for each node that is too old.
 func (s *Snapshot) releaseProblems() (all []Problem) {
 	var live []queue.NodeInfo
 	for _, n := range s.Nodes {

@@ -14,6 +14,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
+// The reserve is the replicas and Sentinels that a failover of Redis needs. If part of it is missing, jobs still
+// run normally, but the next failure of a machine causes an outage. So the reader inspects the reserve every 5 s.
+// The rules here report what is missing and which machine is in trouble, except during an announced reboot.
+
 const reserveEvery = 5 * time.Second
 
 // AdviceReserve says what to do while the reserve is not whole.
@@ -50,8 +54,8 @@ func DescribeMachines(machines []health.Machine) string {
 	}), ", ")
 }
 
-// WithNodes returns a copy of a reserve whose machines have the state of their own nodes. A machine
-// without a keeper also gets the name of its node.
+// WithNodes returns a copy of a reserve in which each machine carries the state of its own node. A machine without
+// a keeper has no known name, and gets the name of its node.
 func WithNodes(r *sentinel.Reserve, nodes []Node) *sentinel.Reserve {
 	if r == nil || r.Machines == nil {
 		return r
@@ -81,8 +85,9 @@ func WithNodes(r *sentinel.Reserve, nodes []Node) *sentinel.Reserve {
 // isOwnNodeOf reports whether n is the node that the unit kelpie runs on a machine. Other nodes can have the same
 // address: guests, which run in the user's own programs, and further instances of the unit kelpie@.
 //
-// A guest names its release, unless it is older than 1.10. The own node has the name of the machine. If the operator
-// has given it another name, it is recognized by its HTTP server, which "kelpie machines apply" always turns on.
+// A guest is recognized by its field Release, unless it is older than 1.10. The machine's own node normally has the
+// name of the machine. If the operator has given it another name, it is recognized by its HTTP server, which
+// "kelpie machines apply" always turns on.
 func (n Node) isOwnNodeOf(m health.Machine) bool {
 	const ownHTTPPort = ":9746"
 	switch {
@@ -138,7 +143,8 @@ func (j *judgement) plannedAbsence(m health.Machine) store.Silence {
 	return store.Silence{}
 }
 
-// plannedLack returns the silence of a planned absence if no other machine keeps the reserve from being whole.
+// plannedLack returns the silence of an announced reboot, unless a machine without such an announcement also keeps
+// the reserve from being whole.
 func (j *judgement) plannedLack() (planned store.Silence) {
 	for _, m := range j.Reserve.Machines {
 		absence := j.plannedAbsence(m)

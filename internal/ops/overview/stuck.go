@@ -12,11 +12,16 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 )
 
+// A single job can wait for hours in a queue whose counts look normal. Package stuck can find such jobs and say
+// what they wait for. The reader runs that search through each queue in the background. The rule here reports what
+// it finds, unless another problem of the queue already explains the wait.
+
 // searchPeriod is the time between two searches of a queue for stuck jobs.
 const searchPeriod = 10 * time.Second
 
-// readStuck does one step of the search in one queue. The first search runs as fast as it can.
-// Later ones take one step for each poll, and together two steps a second.
+// readStuck does one step of the search in one queue. The first search of a queue runs as fast as it can. Later
+// searches take at most one step in each poll. With many queues they are repeated less often, so that all queues
+// together need about two steps a second.
 func (r *reader) readStuck(ctx context.Context) (bool, error) {
 	var next *queueState
 	period := min(max(searchPeriod, time.Duration(len(r.queues))*time.Second/2), longestAge/2)
@@ -39,7 +44,8 @@ func (r *reader) readStuck(ctx context.Context) (bool, error) {
 	return true, err
 }
 
-// searchAgain has the stuck jobs, unserved kinds and moves checked at once, since an operator has acted.
+// searchAgain makes the reader check stuck jobs, unserved kinds and moves again at once. It is called after an
+// operator's action, so that a solved problem disappears quickly.
 func (r *reader) searchAgain() {
 	if r.known.Flows.stuck != nil {
 		r.flowSearch.at = time.Time{}
@@ -55,7 +61,8 @@ func (r *reader) searchAgain() {
 	}
 }
 
-// stuckProblems has one problem for each queue and cause, unless another problem says the same.
+// stuckProblems returns one problem for each queue and cause, unless one of the other problems already reports that
+// cause.
 func (s *Snapshot) stuckProblems(others []Problem) (all []Problem) {
 	for _, q := range s.Queues {
 		listed := map[stuck.Cause]bool{}
@@ -97,7 +104,7 @@ func covers(p Problem, cause stuck.Cause) bool {
 	return false
 }
 
-// explainStuck describes the oldest stuck job that has the cause in the key of p.
+// explainStuck sets the texts of p. They describe the oldest stuck job with the cause that ends p.Key.
 func (s *Snapshot) explainStuck(p *Problem, q *Queue) {
 	same := filter(q.stuck, func(w stuck.Wait) bool { return strings.HasSuffix(p.Key, ":"+string(w.Cause)) })
 	w := same[0]

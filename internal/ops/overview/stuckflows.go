@@ -11,9 +11,13 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 )
 
+// A running flow is stuck if it has not advanced for 15 minutes and one of its steps waits for a stuck job. A
+// namespace can have 100,000 running flows, too many to read at once. So the reader goes through them in pages of
+// 100, and keeps checking the flows that it has found.
+
 const (
 	flowsPerStep   = 100
-	firstFlowSteps = 5 // that follow each other without a pause
+	firstFlowSteps = 5 // so many steps of the first pass run without a pause
 	flowStepPause  = 2 * time.Second
 )
 
@@ -37,11 +41,12 @@ type flowSearch struct {
 	steps int
 	after int64     // the last running flow that it has seen in this pass
 	at    time.Time // of its last step, by Redis's clock
-	named []string  // the flows of the stuck jobs then
+	named []string  // the flows that the stuck jobs belonged to at that step
 }
 
-// readStuckFlows judges the flows that were stuck before, those of the stuck jobs, and a page of
-// all running flows. So a flow among 100,000 can take long to be named, but not its queue.
+// readStuckFlows checks the flows that were stuck before, the flows of the stuck jobs, and the next page of all
+// running flows. Among 100,000 flows it can take long to reach a certain flow. But the search for stuck jobs
+// reports that flow's queue without such a delay.
 func (r *reader) readStuckFlows(ctx context.Context) (bool, error) {
 	known, search := &r.known.Flows, &r.flowSearch
 	if known.Counts[flows.Running] == 0 {
@@ -99,7 +104,7 @@ func (r *reader) judgeFlows(ctx context.Context, all []*flows.Flow) error {
 	return nil
 }
 
-// stuckProblems has one problem for all flows that are stuck at the same step.
+// stuckProblems returns one problem for all flows that are stuck at the same step.
 func (f Flows) stuckProblems() (all []Problem) {
 	for _, one := range f.stuck {
 		if !slices.ContainsFunc(all, func(p Problem) bool { return p.Key == one.key() }) {
@@ -111,7 +116,8 @@ func (f Flows) stuckProblems() (all []Problem) {
 	return all
 }
 
-// describeStuck sets the texts of a problem of RuleFlowStuck, and reports whether f has such a flow.
+// describeStuck sets the texts of a problem of RuleFlowStuck. It returns false if f contains no stuck flow with the
+// problem's key.
 func (f Flows) describeStuck(p *Problem) bool {
 	same := filter(f.stuck, func(one stuckFlow) bool { return one.key() == p.Key })
 	if len(same) == 0 {

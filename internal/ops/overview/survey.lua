@@ -1,9 +1,10 @@
--- survey: reads many queues in one call; reads only
--- KEYS  the same number for each item; see the functions below
+-- survey: reads the same facts from many queues in one call, for the overview; reads only
+-- KEYS  the same number for each item, which is a queue or a command; see the functions below
 -- ARGV  1 name of the function  2 keys per item, then the arguments of each item
--- REPLY OK ms replies (one per item, from the first on as far as the work goes) failed (numbers of the items that met a
+-- REPLY OK ms replies (one per item, from the first on, until maxwork is reached) failed (numbers of the items that met a
 --       key of the wrong type)
--- WHY   A dashboard must not send thousands of commands a second. work estimates microseconds, and keeps a call short.
+-- WHY   With one command for each value, a dashboard would send thousands of commands a second. But a long script blocks
+--       Redis. So work estimates the microseconds spent, and the script stops at maxwork. The caller asks again for the rest.
 local read, work, maxwork, at = {}, 0, 1200, 2
 local function nextarg()
   at = at + 1
@@ -14,7 +15,8 @@ local function weighed(value)
   return value
 end
 
--- command runs one command. Arguments: its name, the number of further ones, and these.
+-- command runs one Redis command on key. Its arguments are the command's name, the number of further arguments, and
+-- those arguments.
 function read.command(key)
   local name, n = nextarg(), tonumber(nextarg())
   at, work = at + n, work + 3
@@ -22,7 +24,8 @@ function read.command(key)
   return weighed(call(name, key, unpack(ARGV, at - n + 1, at)))
 end
 
--- version returns a text that changes with nearly every change of the counts.
+-- version returns a text that changes with nearly every change of the queue's counts, so that Go can skip unchanged
+-- queues.
 function read.version(meta)
   local m = call('HMGET', meta, 'paused', 'enqueued', 'claimed', 'completed', 'failed', 'cancelled', 'removed', 'refused', 'lined',
     'throttled', 'lanes', 'dropped', 'transfers', 'dead_edits', ALL_SETTINGS)
@@ -30,14 +33,15 @@ function read.version(meta)
   return table.concat(m, ' ')
 end
 
--- is_quiet says that no attempt has completed or failed in this minute, or in the one before.
+-- is_quiet reports whether this minute and the one before have passed without a completed or failed attempt.
 local function is_quiet(minutes)
   local this, before = int(floor(ms / 60000)), int(floor(ms / 60000) - 1)
   local n = call('HMGET', minutes, this .. ' completed', this .. ' failed', before .. ' completed', before .. ' failed')
   return not (n[1] or n[2] or n[3] or n[4])
 end
 
--- counts returns what parseCounts reads.
+-- counts returns the numbers of jobs in each state and the age of the backlog. readCounts and parseCounts in
+-- counts.go read the list.
 function read.counts(meta, jobs, waiting, fifo, gaps, delayed, active, completed, dead, cancelled, minutes, groups, turns, saved)
   local waits, due = backlog(waiting, fifo, gaps), call('ZRANGE', delayed, 0, 0, 'WITHSCORES')[2]
   local since, cost, kind = nil, 0, nil
@@ -53,8 +57,9 @@ function read.counts(meta, jobs, waiting, fifo, gaps, delayed, active, completed
     has_old_jobs and is_quiet(minutes) and 1 or 0}
 end
 
--- errors returns the kinds that have had at least some errors since their last completion, each with its value in
--- kinderrors. A completion that lies in the future comes from a clock that was set back.
+-- errors returns the kinds that have failed at least a given number of times since they last completed a job, each
+-- with its value in kinderrors. A completion that lies in the future is ignored, because it comes from a clock that
+-- was set back.
 function read.errors(kinderrors, worked)
   local least, all, failing = tonumber(nextarg()), weighed(call('HGETALL', kinderrors)), {}
   work = work + 3

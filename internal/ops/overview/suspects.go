@@ -2,12 +2,16 @@ package overview
 
 import "fmt"
 
+// A job that was running during two crashes is a suspect, because it may have caused them. Suspects run only a few
+// at a time. After two crashes of a busy node there can be many, and their queue then moves slowly although workers
+// are free. The rule here tells the operator why, and that the wait ends by itself.
+
 const ruleSuspects Rule = "suspects"
 
-// Fewer than manySuspects are a problem only once they are stuck.
+// manySuspects is the number of suspects at which a queue is reported. Fewer suspects are reported only once they
+// are stuck.
 const manySuspects = 10
 
-// suspects finds jobs that start only a few at a time after two crashes, although workers are free.
 func suspects(q *Queue) *Problem {
 	if q.suspects < manySuspects || q.Paused {
 		return nil
@@ -21,8 +25,8 @@ func suspects(q *Queue) *Problem {
 	}
 }
 
-// waitsOnlyAsSuspects reports that the waiting jobs are probably suspects, which a claim is about
-// to delay again.
+// waitsOnlyAsSuspects reports whether the queue's waiting jobs are probably just suspects, which the next claim
+// will delay again. Such jobs are no sign that the queue falls behind.
 func waitsOnlyAsSuspects(q *Queue) bool {
 	return q.suspects >= manySuspects && q.Waiting <= q.Delayed
 }

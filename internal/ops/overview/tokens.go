@@ -7,6 +7,10 @@ import (
 	"time"
 )
 
+// A program stops working when its API token expires, and a token that is sent without TLS can be stolen. Each node
+// lists such tokens in its description. The rule here merges these lists, so that the operator gets one warning for
+// each token and not one from each node.
+
 const (
 	ruleToken Rule = "token"
 	rulePlain Rule = "plain"
@@ -19,8 +23,8 @@ const (
 
 func (r Rule) isOfToken() bool { return r == ruleToken || r == rulePlain }
 
-// tokenProblems has a problem for each name of a token that expires, and for each that arrives
-// without TLS.
+// tokenProblems returns a problem for each token name that expires soon or has expired, and for each token name
+// that arrives without TLS.
 func (s *Snapshot) tokenProblems() (all []Problem) {
 	earliest, plainAt := map[string]time.Time{}, map[string][]string{}
 	for _, n := range s.Nodes {

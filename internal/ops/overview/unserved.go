@@ -11,17 +11,22 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// An enqueue succeeds even if nobody will ever run the job, for example because its queue or kind is misspelt, or
+// because its worker is not running. Such a job waits without an error. The rules here report three cases: no node
+// serves the queue, no node or worker takes the kind, or all nodes of the queue are drained.
+
 const (
 	unservedPeriod = 5 * time.Second // between two counts of a queue
 	namedKinds     = 5
 )
 
-// AdviceUnserved is for jobs that nobody takes, if their queue and kind are not at hand.
+// AdviceUnserved is the general advice for jobs that nobody takes, for callers that do not know the queue and the
+// kind.
 const AdviceUnserved = `start a node or a pull worker for them, or correct the name where they are enqueued; "kelpie jobs edit" corrects the stored jobs, and "kelpie jobs cancel" gives them up`
 
-// doubtfulKinds returns the kinds that nobody takes from a queue, and that it has had lately. Pull
-// workers never claim a kind that they do not know, so no node reports it. But such a job soon is
-// the oldest one.
+// doubtfulKinds returns the kinds that were lately seen in a queue, and that no node or worker takes. Nodes report
+// most of these kinds. But pull workers never claim a kind that they do not know, so nobody reports it. Such a job
+// soon becomes the oldest waiting job, so the kind of the oldest job is checked too.
 func (s *Snapshot) doubtfulKinds(q *Queue) []string {
 	if q.open() == 0 {
 		return nil
@@ -48,7 +53,8 @@ func (r *reader) readUnserved(ctx context.Context) (bool, error) {
 		if err != nil {
 			return true, err
 		}
-		if counts.IsPartial && slices.Contains(kinds, q.oldestKind) { // it may be behind other priorities or groups
+		// the oldest job exists, even if the partial count has not reached it
+		if counts.IsPartial && slices.Contains(kinds, q.oldestKind) {
 			counts.Jobs[q.oldestKind] = max(counts.Jobs[q.oldestKind], 1)
 		}
 		q.openJobs = counts
@@ -69,8 +75,8 @@ func (s *Snapshot) unserved(q *Queue) *Problem {
 	return s.drained(q)
 }
 
-// drained finds a queue all of whose nodes were drained and not resumed. A node that still finishes its jobs is
-// probably about to be restarted, so it is no problem yet.
+// drained reports a queue whose nodes were all drained and not resumed. It waits while a node is still finishing
+// its jobs, because that node is probably about to be restarted.
 func (s *Snapshot) drained(q *Queue) *Problem {
 	if max(q.waited(), q.OldestThrottled) <= behindAfter {
 		return nil
@@ -107,7 +113,8 @@ func (s *Snapshot) unservedQueue(q *Queue) *Problem {
 	return p
 }
 
-// mayBeMisspelt judges a queue that no node serves. The name is hardly wrong if jobs have run there.
+// mayBeMisspelt reports whether a queue that no node serves may have a misspelt name. That is unlikely if jobs have
+// ever run in the queue.
 func mayBeMisspelt(q queue.QueueInfo, served queue.Served) bool {
 	return q.Totals.Claimed == 0 && served.Nodes() > 0
 }

@@ -12,6 +12,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
+// A queue falls behind when its oldest job has waited for over a minute, and more jobs have arrived than ended in
+// the last 5 minutes. More workers are not always the remedy: the cause can be a limit of the queue, a limit on the
+// nodes, or one large group. So the rules here also work out why the jobs wait, and choose the advice from that.
+
 // growth returns how many more jobs were enqueued than have ended in the last minutes.
 func (q *Queue) growth(minutes int) int64 {
 	recent := q.History.Hour.Last(minutes)
@@ -46,13 +50,14 @@ func (s *Snapshot) isNextInLine(q *Queue) bool {
 	return isBusy && q.Waiting <= q.Active
 }
 
-// throttledGrowth returns by how many jobs a throttled backlog has grown, if it has grown in each of the last
-// three hours. Otherwise it returns 0: one large enqueue is no problem, however long its rate needs for it.
+// throttledGrowth returns by how many jobs a throttled backlog has grown, if it has grown in each of the last three
+// hours. Otherwise it returns 0, because one large enqueue is no problem, however long its jobs take at their rate.
 func (q *Queue) throttledGrowth() (growth int64) {
 	if q.Paused || q.OldestThrottled < stuck.After {
 		return 0
 	}
-	for _, quarters := range []int{5, 9, 13} { // the last one is incomplete
+	// the last 1, 2 and 3 hours, plus the current, incomplete quarter of an hour
+	for _, quarters := range []int{5, 9, 13} {
 		c := q.History.Day.Last(quarters)
 		if c.Enqueued-c.Ended() <= growth {
 			return 0
@@ -136,7 +141,7 @@ func (s *Snapshot) WhyWaiting(q *Queue) string {
 	return why
 }
 
-// whyWaiting gives advice only if more workers would not help.
+// whyWaiting is WhyWaiting with advice. The advice is empty unless something other than more workers is needed.
 func (s *Snapshot) whyWaiting(q *Queue) (why, advice string) {
 	if why, advice = s.obstruction(q); why == "" {
 		why, advice = s.lackOfWorkers(q)
@@ -144,7 +149,8 @@ func (s *Snapshot) whyWaiting(q *Queue) (why, advice string) {
 	return why + s.obstacle(q), advice
 }
 
-// obstacle returns a space and a sentence if jobs wait behind another kind although a worker is free.
+// obstacle returns a sentence, with a leading space, if jobs wait behind jobs of another kind although a worker is
+// free. Otherwise it returns "".
 func (s *Snapshot) obstacle(q *Queue) string {
 	if o, found := store.ObstacleOf(q.QueueInfo, s.At.Add(q.Ahead)); found && q.Waiting > 1 {
 		return " Jobs wait behind " + o.String() + "."

@@ -10,11 +10,14 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// An operator who looks at a running flow wants to know what each step is waiting for. A step waits for whatever
+// its unfinished jobs wait for. A step can have very many jobs, so only its first five unfinished jobs are judged.
+
 // jobsOfStep is how many open jobs of a step are judged.
 const jobsOfStep = 5
 
-// Steps says, by flow and name, what the running steps wait for. That is what the oldest of their
-// first open jobs waits for, or one that is stuck. It leaves out a queue that cannot be read.
+// Steps returns what the running steps wait for, by flow and step name. Among the judged jobs of a step, it prefers
+// a stuck job, and then the job that has waited longest. It leaves out the steps whose queue cannot be read.
 func Steps(ctx context.Context, st *store.Store, served Served, all []*flows.Flow) (map[*flows.Flow]map[string]Wait, error) {
 	open, err := flows.FirstOpen(ctx, st, all, jobsOfStep)
 	if err != nil {
@@ -47,7 +50,8 @@ func isUnreadable(st *store.Store, err error) bool {
 	return errors.Is(err, queue.ErrWrongType) || errors.Is(err, queue.ErrRefused) || st.IsMasterAway(err)
 }
 
-// forSweeper completes the wait of a job that its queue does not have as open.
+// forSweeper completes the Wait of a job that is unfinished according to its flow, but not according to its queue.
+// The sweeper has yet to enqueue such a job, or to record its end.
 func forSweeper(w Wait, f *flows.Flow) Wait {
 	now := w.Since.Add(w.Age)
 	w.Cause, w.For = Sweeper, "the sweeper, which has to enqueue it or to record its end"

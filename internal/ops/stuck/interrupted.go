@@ -6,8 +6,9 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
-// interrupted returns the open jobs that stops have interrupted too often in a row. Such a job
-// starts again and again, so the rule of judge.go would never call it stuck.
+// interrupted returns a Wait for each unfinished job that was interrupted too often in a row by the stop of its
+// node or worker. For example, a job that takes an hour never ends if its node is restarted every 30 minutes. Each
+// new start counts as an advance, so the rule in judge.go would never call that job stuck.
 func (s *scene) interrupted(jobs []job) (all []Wait) {
 	for _, j := range jobs {
 		n := j.tries.InterruptionsInARow()

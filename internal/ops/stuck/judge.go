@@ -13,7 +13,15 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// look.lua and lua/transitions.lua have these times too.
+// For one unfinished job, judge answers two questions: what does it wait for, and has it waited too long? The
+// answer is a sentence for the operator, with the command that would help. For example, a job that is delayed until
+// tomorrow is not stuck, because a user has asked for that wait. A job whose kind no node handles is stuck after 15
+// minutes.
+//
+// A legitimate reason for a wait is called an excuse, and the package comment in look.go lists them. The functions
+// here do not call Redis. They work on a scene, which holds what look.go has read of the queue.
+
+// Some of these times are repeated in look.lua and in internal/store/lua/transitions.lua. Change them together.
 const (
 	// After is how long a job may go without advancing.
 	After = 15 * time.Minute
@@ -21,12 +29,12 @@ const (
 	// otherModuleAfter replaces After for a job that meets only Python tasks of another module. Its kind has a
 	// worker, so no other rule would report the job sooner.
 	otherModuleAfter = 2 * time.Minute
-	// AfterPause is how long a pause excuses that.
+	// AfterPause is how long the pause of a queue or a group excuses a job that does not advance.
 	AfterPause = time.Hour
 
-	afterFailedHead = 5 * time.Minute
-	reportWithin    = 5 * time.Second // of a timeout; also the longest delay of a suspect
-	shortHold       = time.Minute
+	afterFailedHead = 5 * time.Minute // replaces After behind a failed first job (head) of an ordered group
+	reportWithin    = 5 * time.Second // the time allowed for reporting a timeout; also the longest delay of a suspect
+	shortHold       = time.Minute     // a hold of a group that ends within this time is an excuse
 	waitsKept       = 5 * time.Minute // how long a start counts in scene.longWaits
 )
 
@@ -67,17 +75,17 @@ type Wait struct {
 	Job, Kind, Group string
 	Flow             string // its id, or ""
 	Cause            Cause
-	For              string    // completes "It waits for"
+	For              string    // completes the sentence "It waits for ..."
 	Since            time.Time // when it last advanced
 	Age              time.Duration
 	Stuck            bool
 	Advice           string // what to do on the command line, or ""
 	Head             string // the job that it waits for, or ""
-	Behind           int64  // the waiting jobs of its group
+	Behind           int64  // the number of waiting jobs in its group
 	Interruptions    int    // in a row, with the cause Interrupted
 }
 
-// View returns the JSON of the wait, or nil without a Cause.
+// View returns the wait in its JSON form, or nil if it has no Cause.
 func (w Wait) View() *view.Wait {
 	if w.Cause == "" {
 		return nil
@@ -89,8 +97,8 @@ func (s *scene) since(t time.Time) time.Duration { return s.now.Sub(t) }
 
 func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }
 
-// finding is the answer of one of the functions below. The job is stuck once since is older than
-// after, unless after is 0.
+// finding is what one of the functions below has found out about a job. The job is stuck once the duration after
+// has passed since the time since. If after is 0, the job has an excuse and is not stuck.
 type finding struct {
 	cause        Cause
 	what, advice string
@@ -144,7 +152,7 @@ func (s *scene) active(j *job) finding {
 }
 
 func (s *scene) delayed(j *job) finding {
-	asked := j.at.Equal(millis(j.PlannedAt())) // by its enqueue or a reschedule
+	asked := j.at.Equal(millis(j.PlannedAt())) // the due time was chosen by the enqueue or by a reschedule
 	switch {
 	case s.since(j.at) > time.Minute:
 		return finding{Overdue, "the sweeper, which has not promoted it at its due time", `"kelpie sweeper" says why`, j.at, After}
@@ -247,7 +255,7 @@ func (s *scene) waiting(j *job) finding {
 	return s.ready(j, since)
 }
 
-// unless returns finding.after for a job that may have an excuse.
+// unless returns the value for finding.after: 0 if the job is excused, and After otherwise.
 func (s *scene) unless(excused bool) time.Duration {
 	if excused {
 		return 0
@@ -255,7 +263,8 @@ func (s *scene) unless(excused bool) time.Duration {
 	return After
 }
 
-// pause is the finding for a pause that began at a time, which is zero if an older release made it.
+// pause returns the finding for a job whose queue or group was paused at the time at. That time is zero if an older
+// release has set the pause.
 func (s *scene) pause(j *job, cause Cause, at time.Time, what, advice string) finding {
 	if at.IsZero() {
 		at = j.advanced()
@@ -263,11 +272,12 @@ func (s *scene) pause(j *job, cause Cause, at time.Time, what, advice string) fi
 	return finding{cause, what, advice, j.advanced(), s.unless(s.since(at) < AfterPause)}
 }
 
-// ready is the finding for a job that only needs a worker.
+// ready returns the finding for a job that only needs a worker.
 func (s *scene) ready(j *job, since time.Time) finding {
 	atLimit, idle := s.Limit > 0 && s.Active >= s.Limit, s.since(s.claimed) >= After
 	isBusy, setting := Busy(s.served, s.QueueInfo, j.Kind)
-	// An attempt past its timeout is stuck itself. Under kind_max the queue still starts other kinds.
+	// Waiting behind long jobs is an excuse, because an attempt that overruns its timeout is reported itself. If
+	// kind_max is the limit, the queue is not idle, because it still starts other kinds.
 	behindLongJobs := isBusy && s.Active > 0 && (idle || setting == kindMax && !s.outranked(j))
 	f := finding{Worker, "a free worker", "add nodes or workers", since, s.unless(s.advances(j) || atLimit && idle || behindLongJobs)}
 	if b := s.served.Breaker(s.Name, j.Kind); b != nil && !atLimit {
@@ -308,20 +318,20 @@ func (s *scene) ready(j *job, since time.Time) finding {
 	return f
 }
 
-// outranked reports whether jobs of a higher priority wait or run. Those that nobody takes do not count.
+// outranked reports whether jobs of a higher priority wait or run. Jobs of a kind that nobody takes do not count.
 func (s *scene) outranked(j *job) bool {
 	return slices.ContainsFunc(slices.Concat(s.fronts, s.peers), func(other job) bool {
 		return other.Priority > j.Priority && s.served.Kind(s.Name, other.Kind)
 	})
 }
 
-// advances reports whether the jobs before a ready job start. Redis does not note when a job came
-// to the front, since that would slow each claim. So it looks for signs.
+// advances reports whether the jobs ahead of a ready job are starting. Redis does not record when a job reaches the
+// front of its queue, because that would slow down each claim. So this function relies on indirect signs.
 func (s *scene) advances(j *job) bool {
 	before := func(peer job) bool { // groups take turns, whatever the age of their jobs
 		return peer.Priority <= j.Priority && (peer.PlannedAt() <= max(j.PlannedAt(), j.resumed.UnixMilli()) || s.Grouped && peer.Kind == j.Kind)
 	}
-	above := func(front job) bool { // then the long waits are those of its priority
+	above := func(front job) bool { // the recent long waits may then belong to that higher priority
 		return front.Priority > j.Priority && s.since(latest(front.advanced(), front.freed)) >= waitsKept
 	}
 	switch {
@@ -369,8 +379,8 @@ func (s *scene) inGroup(j *job) (f finding, stopped bool) {
 	return s.behindOtherKind(j)
 }
 
-// behindHead returns the finding for a job behind a head, and whether that head is in trouble. The
-// due time of a head excuses only the head itself.
+// behindHead returns the finding for a job that waits behind the first job (head) of its ordered group, and whether
+// that head is in trouble. A head's due time excuses the head itself, but not the jobs behind it.
 func (s *scene) behindHead(j *job, head job, group string) (f finding, troubled bool) {
 	f = finding{cause: Head, what: fmt.Sprintf("job %s, the head of %s", head.id, group), since: latest(j.advanced(), head.resumed), after: After}
 	failures := head.tries.Failures()
@@ -391,7 +401,7 @@ func (s *scene) behindHead(j *job, head job, group string) (f finding, troubled 
 		f.what, f.since = f.what+", which snoozes", latest(f.since, millis(head.tries.SnoozedAt))
 	case spent > 0 && len(failures) > 0:
 		f.what, f.after = fmt.Sprintf("%s, whose attempt %d has failed with “%s”", f.what, spent, jobdata.Shorten(queue.ErrorLine(failures[0].Error), 200)), afterFailedHead
-		if spent <= len(failures) { // Redis keeps only the last ones
+		if spent <= len(failures) { // Redis keeps only the most recent failures
 			f.since = latest(f.since, failures[spent-1].At)
 		}
 	default:
@@ -415,7 +425,7 @@ func (s *scene) runNow(j *job) string {
 	return "to run it now: " + s.command("reschedule --delay 0s", j.id)
 }
 
-// command returns a command for one job. verb may have flags.
+// command returns the command line that applies verb to one job. verb may include flags.
 func (s *scene) command(verb, id string) string {
 	return strings.Join([]string{"kelpie jobs", verb, "-q", s.Name, view.LastArgument(id)}, " ")
 }

@@ -7,8 +7,12 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// behindOtherKind returns the finding for a job that may not overtake the next job of its group,
-// if that is of another kind. It waits for whatever that job waits for.
+// A job can wait because of a job of another kind, although a worker for its own kind is free. In an ordered group,
+// it may not overtake that job. In other queues, jobs of other kinds at the front can keep claims from reaching it.
+// The explanation must then name the other kind, because the remedy lies there.
+
+// behindOtherKind returns the finding for a job that may not overtake the next job of its group, if that next job
+// is of another kind. The job then waits for whatever the next job waits for.
 func (s *scene) behindOtherKind(j *job) (f finding, stopped bool) {
 	next := s.heads[j.nextInGroup]
 	if next.state != queue.Waiting || next.Kind == j.Kind || next.Order == "" && j.Order == "" {

@@ -1,22 +1,26 @@
-// Package stuck says what a job or a flow waits for, and finds those that do not advance.
+// Package stuck tells an operator what a job or a flow is waiting for, and finds the jobs and flows
+// that do not advance.
 //
-// A job advances when it becomes due, starts an attempt, fails one or saves a new value, and when
-// its wait for a signal ends. A waiting job also advances while the jobs before it start. After 15
-// minutes without that it is stuck, whatever the cause, unless a user has asked for the wait:
+// A job advances when it becomes due, starts or fails an attempt, or saves a new value, and when its
+// wait for a signal ends. A waiting job also advances while the jobs ahead of it start. A job that has
+// not advanced for 15 minutes is stuck, whatever the cause, unless a user has asked for the wait.
+// These waits count as asked for:
 //
-//   - a due time, which includes the time of a retry and of one snooze
-//   - an open wait for a signal, also for the jobs of its ordered group
-//   - a pause of under an hour
-//   - a job that runs within its timeout, and the wait for workers that are busy with such jobs
-//   - a limit or a rate under which jobs do start
+//   - a due time, which includes the time of a retry and of a single snooze
+//   - a wait for a signal, which also excuses the other jobs of an ordered group
+//   - a pause that has lasted less than an hour
+//   - an attempt within its timeout, and the wait for workers that are busy with such attempts
+//   - a limit or a rate, as long as some jobs do start
 //
-// judge.go has this rule. All times come from Redis, so the first look tells as much as a later one.
+// judge.go implements this rule. All times come from Redis, so a program that has just started can
+// judge as well as a program that has watched for a long time.
 //
-// A Search does not read all jobs. If a job is stuck, then so is the next one of its priority or
-// its group, or the first delayed one, or an active one. Jobs that snooze are the exception: the
-// exchange notes one of them in the field snoozer of meta. Groups and active jobs are read in pages.
+// A Search need not read all jobs of a queue. If any job is stuck, then one of a few jobs is stuck too:
+// the next job of its priority or its group, the first delayed job, or an active job. Jobs that keep
+// snoozing are the exception, so the exchange script notes one of them in the field snoozer of the
+// queue's meta hash. Groups and active jobs are read in pages.
 //
-// A Search also finds jobs that stops interrupt again and again: see interrupted.go.
+// A Search also finds jobs that are interrupted again and again by stopping nodes: see interrupted.go.
 package stuck
 
 import (
@@ -49,13 +53,13 @@ type job struct {
 	id    string
 	state queue.State // "" unless it is waiting, delayed or active
 	tries jobdata.AttemptHistory
-	at    time.Time // when a delayed job is due, an active one has started, or another one has ended
-	node  string    // of an active job
+	at    time.Time // delayed: the due time; active: the start of the attempt; ended: the end
+	node  string    // the node that runs an active job
 	freed time.Time // when its group was last throttled
 
 	nextInGroup string // the id of the first waiting job of its group, if that was read
 
-	signal  string    // the name that a delayed job waits for
+	signal  string    // the name of the signal that a delayed job waits for
 	resumed time.Time // when it has last saved a new value, or began or ended a wait
 }
 
@@ -86,25 +90,27 @@ func millis(ms int64) time.Time { return time.UnixMilli(ms).UTC() }
 
 func (j *job) group() string { return cmp.Or(j.Group, queue.NoGroup) }
 
-// scene is what the rule knows of a queue.
-type scene struct {
+// scene holds the facts about a queue that judge needs in addition to the job itself.
+type scene struct { // of its counts, only Active is set
 	queue.QueueInfo // without counts, but with Active
 	served          Served
 	now             time.Time
-	claimed         time.Time // its last claim
+	claimed         time.Time // when a job was last claimed
 	freed           time.Time // when its rate last held a job back
-	came, went      int64     // jobs within the last 15 minutes
-	longWaits       int64     // jobs that have lately started after over 10 minutes
+	came, went      int64     // how many jobs were enqueued, and how many ended, in the last 15 minutes
+	longWaits       int64     // how many jobs have lately started after waiting for over 10 minutes
 	fronts, peers   []job     // the next waiting jobs, and some that have started within 15 minutes
 	groups          map[string]queue.GroupInfo
 	heads           map[string]job
-	leftBy          map[string][]blame.Taker // by job
+	leftBy          map[string][]blame.Taker // by job id: the nodes and workers that leave the job to others
 }
 
-// cursors say where a search goes on. The zero value is no search.
+// cursors are the positions at which a search continues its scans of the active jobs and of the groups. The zero
+// value means that there is no search.
 type cursors struct{ active, groups string }
 
-// look reads the jobs with some ids. With cursors it adds those of one step of a search.
+// look reads the scene of a queue and the jobs with these ids. If at is not zero, it also returns the candidates
+// from one step of a search.
 func look(ctx context.Context, st *store.Store, name string, at cursors, ids []string) (s *scene, jobs []job, next cursors, err error) {
 	first, err := lookScript.Run(ctx, st.Redis, st.Keys.List(name, lookKeys), lookArgs(at, ids))
 	if err != nil {
@@ -121,7 +127,8 @@ func lookArgs(at cursors, ids []string) []any {
 	return args
 }
 
-// lookOn is look for a caller that has the reply to the first call. More calls are needed only if the jobs are large.
+// lookOn is look for a caller that already has the reply to the first script call. Further calls are needed only if
+// the jobs are too large for one reply.
 func lookOn(ctx context.Context, st *store.Store, name string, at cursors, ids []string, first store.Reply) (s *scene, jobs []job, next cursors, err error) {
 	s, jobs = parseScene(name, first), parseJobs(first, 7)
 	for len(jobs) < len(ids) {
@@ -194,8 +201,8 @@ func (s *scene) judgeAll(ctx context.Context, st *store.Store, served Served, jo
 	return all, nil
 }
 
-// Explain says what some jobs of a queue wait for, in their order. The Cause is "" for one that
-// does not exist, or has ended at Since.
+// Explain returns what some jobs of a queue wait for, in the order of ids. The Cause is "" for a job that does not
+// exist or has ended. For an ended job, Since is the time of its end.
 func Explain(ctx context.Context, st *store.Store, served Served, name string, ids ...string) ([]Wait, error) {
 	s, jobs, _, err := look(ctx, st, name, cursors{}, ids)
 	if err != nil {
@@ -209,8 +216,8 @@ const MostOfCause = 10
 
 // Search finds the stuck jobs of one queue, in short steps. The zero value is ready to use.
 type Search struct {
-	Found    []Wait // the oldest first, and one for each group
-	Suspects int    // among the next 100 delayed jobs: those that have waited for a place for some seconds
+	Found    []Wait // the oldest first, and at most one for each stopped group
+	Suspects int    // how many of the next 100 delayed jobs are suspects that have waited for their turn for some seconds
 	at       progress
 	done     bool
 }
@@ -218,7 +225,7 @@ type Search struct {
 // progress is the state of one pass through a queue.
 type progress struct {
 	cursors
-	ended [2]bool // the scans of the active jobs and of the groups
+	ended [2]bool // whether the scans of the active jobs and of the groups have ended
 }
 
 // Done reports whether the search has been through the whole queue at least once.
@@ -227,8 +234,8 @@ func (s *Search) Done() bool { return s.done }
 // GoesOn reports whether the next step continues a pass through the queue.
 func (s *Search) GoesOn() bool { return s.at != progress{} }
 
-// Step checks the jobs that were found before, the next jobs, and a page of the groups and of the
-// active jobs. It takes one command, and a few more if jobs of groups have waited for minutes.
+// Step checks the jobs that were found before, the jobs that are next in line, and one page each of the groups and
+// of the active jobs. It takes one Redis command, and a few more if jobs of groups have waited for minutes.
 func (s *Search) Step(ctx context.Context, st *store.Store, served Served, name string) error {
 	return StepAll(ctx, st, served, []string{name}, []*Search{s})[0]
 }
@@ -269,7 +276,7 @@ func StepAll(ctx context.Context, st *store.Store, served Served, names []string
 	return errs
 }
 
-// next returns where the next step goes on, and the jobs that it checks again.
+// next returns where the next step continues, and the ids of the jobs that it checks again.
 func (s *Search) next() (at cursors, known []string) {
 	for _, w := range s.Found {
 		known = append(known, w.Job)
@@ -300,7 +307,8 @@ func (s *Search) finishStep(ctx context.Context, st *store.Store, served Served,
 	return nil
 }
 
-// countSuspects leaves out the jobs of a crash that has just happened. A job can be listed twice.
+// countSuspects counts the suspects that wait for their turn, without the jobs of a crash that has just happened.
+// It counts ids, because a job can be listed twice.
 func countSuspects(all []Wait) int {
 	jobs := map[string]bool{}
 	for _, w := range all {

@@ -1,14 +1,16 @@
--- look: some open jobs of a queue, and what shows whether it advances; reads only
+-- look: reads some unfinished jobs of a queue, and the facts that show whether the queue advances; reads only
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 gaps SET  6 delayed ZSET  7 active HASH  8 dead ZSET
 --       9 completed ZSET  10 cancelled ZSET  11 meta HASH  12 minutes HASH  13 groups HASH  14 turns ZSET  15 timers ZSET
 --       16 saved HASH
 -- ARGV  1 active_cursor ('' for no search)  2 group_cursor, then per job: id
 -- REPLY OK ms meta active_jobs counts (enqueued, ended, started after a long wait) active_cursor group_cursor
---       asked (the first of these jobs, as far as the bytes go) fronts (the next jobs) peers (some active jobs)
---       found (by the search). Each job is a list: id place score-or-token header tries freed saved (without the JSON),
---       and for a waiting job that was asked for, the id of the next job of its group
+--       asked (the jobs named in ARGV, from the first on, until the byte limit is reached) fronts (the jobs that are next
+--       in line) peers (some active jobs) found (the candidates of the search). Each job is a list: id place
+--       score-or-token header tries freed saved (without the JSON), and for a waiting job that was asked for, the id of
+--       the next job of its group
 -- AGAIN the same
--- WHY   Go judges the jobs. The search only leaves out those that are too young to be stuck, unless they are suspects.
+-- WHY   An operator wants to know why a job does not run, and which jobs are stuck. This script only collects the facts,
+--       and judge.go decides. The search leaves out jobs that are too young to be stuck, unless they are suspects.
 local old, old_behind_head, old_pause = ms - 900000, ms - 300000, ms - 3600000
 local old_unserved = ms - 120000 -- otherModuleAfter in judge.go
 local places = {[active] = 'active', [waiting] = 'waiting', [fifo] = 'waiting', [delayed] = 'delayed'}
@@ -20,7 +22,8 @@ local function first_in_lane(record)
   return low and call('ZRANGEBYSCORE', waiting, int(low), int(low + lane_size - 1), 'LIMIT', '0', '1')[1], lane
 end
 
--- describe returns a job for the reply, and its header. It keeps the text of only the last error.
+-- describe returns a job in the form of the reply, and its header. To keep the reply small, it drops the texts of
+-- all errors but the last.
 local function describe(id)
   local place, score = whereabouts(id)
   if not place then
@@ -55,7 +58,8 @@ for i = 3, #ARGV do
   asked[i - 2] = job
 end
 
--- The next job of each priority, and of the first groups that are ready or should be.
+-- Collect the fronts: the next job of each priority, and the next job of the first groups that are ready or should
+-- be ready by now.
 local fronts = {}
 local function add_front(id)
   if id then fronts[#fronts + 1] = describe(id) end
@@ -90,7 +94,8 @@ for i = 1, #active_page[2], 2 do
   end
 end
 
--- search_delayed finds the most overdue job, and those that are put off again and again.
+-- search_delayed adds candidates among the delayed jobs to found: the job that is due first, and jobs that are put
+-- off again and again.
 local function search_delayed()
   local ids = call('ZRANGE', delayed, 0, call('HLEN', tries) > 0 and 99 or 0)
   ids[#ids + 1] = call('HGET', meta, 'snoozer') or nil
@@ -108,7 +113,9 @@ local function search_delayed()
   end
 end
 
--- search_groups finds the next job of the groups that have a head with a past, a hold or a long pause.
+-- search_groups scans one page of the groups, and returns the next cursor. It adds a group's next job to found if
+-- the group is held, has been paused for long, or has a first job (head) that is delayed or has a record of earlier
+-- attempts.
 local function search_groups()
   if #call('ZRANGEBYSCORE', waiting, int(lanes_start), '+inf', 'LIMIT', '0', '1') == 0 then return '0' end
   local page = call('HSCAN', groups, ARGV[2], 'COUNT', '500')
@@ -133,7 +140,7 @@ local function search_groups()
   return page[1]
 end
 
--- search_interrupted finds the jobs that the exchange has noted after three interruptions in a row.
+-- search_interrupted adds the jobs to found that the exchange script has noted after three interruptions in a row.
 local function search_interrupted()
   for id in string.gmatch(call('HGET', meta, 'interrupted') or '', '%S+') do
     if call('HEXISTS', tries, id) == 1 then found[#found + 1] = describe(id) end
@@ -147,7 +154,8 @@ if searches then
   group_cursor = search_groups()
 end
 
--- The counts of the last 15 minutes. The sweeper keeps those of the waits for 5.
+-- Sum up the last 15 minutes: jobs enqueued, jobs ended, and starts after a long wait. The sweeper keeps the last
+-- of these counts for only 5 minutes.
 local counts, fields = {0, 0, 0}, {}
 local names, sums = {'enqueued', 'completed', 'dead', 'cancelled', 'expired', 'w7'}, {1, 2, 2, 2, 2, 3}
 for back = 0, (#fronts > 0 or #asked > 0) and 14 or -1 do

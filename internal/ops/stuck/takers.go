@@ -14,13 +14,18 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// The settings that keep free workers of a node from a job.
+// Why a ready job does not start often depends on its takers, which are the nodes and pull workers that could run
+// it. They may all be busy, may have reached a limit of their own, or may leave the job to others because of a
+// circuit breaker. The functions here work that out, mostly from the descriptions that the nodes publish. Package
+// overview uses them too, so that both give the same explanation.
+
+// These settings of a node can keep a job from starting although the node has free workers.
 const (
 	kindMax  = "--kind-max"
 	queueMax = "--queue-max"
 )
 
-// Served has the live nodes, and what they serve.
+// Served holds the live nodes, and the queues and kinds that they serve.
 type Served struct {
 	queue.Served
 	Live []queue.NodeInfo `json:"-"` // not filtered by the queues that a viewer may see
@@ -29,11 +34,11 @@ type Served struct {
 // ServedBy is queue.ServedBy, and keeps the nodes.
 func ServedBy(nodes []queue.NodeInfo) Served { return Served{queue.ServedBy(nodes), nodes} }
 
-// Busy reports whether all that take a kind from a queue run as many jobs as they may. setting
-// names a limit that leaves workers free, or is "".
+// Busy reports whether all takers of a kind in a queue run as many jobs as they may. If a taker has free workers
+// but has reached a limit, setting is the name of that limit.
 //
-// A node reports only the sum of its jobs, so a limit counts as reached once that sum reaches it.
-// Pull workers do not report their size, so they count as busy while they hold jobs.
+// The answer is an estimate. A node reports only its total number of jobs, so a limit counts as reached once that
+// total reaches it. Pull workers do not report their size, so they count as busy while they hold any job.
 func Busy(served Served, q queue.QueueInfo, kind string) (isBusy bool, setting string) {
 	isPulled, leased := false, 0
 	for _, n := range served.Live {
@@ -60,7 +65,8 @@ func Busy(served Served, q queue.QueueInfo, kind string) (isBusy bool, setting s
 	return isBusy, setting
 }
 
-// LimitHolder says whose long jobs use the limit of a queue, if that is reached. Otherwise it returns "".
+// LimitHolder says which node or worker fills a queue's limit of active jobs with unusually long jobs. It returns
+// "" if the limit is not reached, or if there are no such jobs.
 func LimitHolder(served Served, q queue.QueueInfo) (holder, advice string) {
 	if q.Limit == 0 || q.Active < q.Limit {
 		return "", ""
@@ -80,8 +86,8 @@ func LimitHolder(served Served, q queue.QueueInfo) (holder, advice string) {
 	return "", ""
 }
 
-// Pausing returns an open breaker that leaves a kind of a queue to good takers, and the node that
-// reports it. b is nil if there is none.
+// Pausing returns an open breaker that leaves a kind of a queue to healthy takers, and the node that reports it. b
+// is nil if there is no such breaker.
 func Pausing(served Served, name, kind string) (node string, b *queue.BreakerInfo) {
 	for _, n := range served.Live {
 		for _, b := range n.Breakers {
@@ -106,7 +112,8 @@ func BreakerOff(kind string) string {
 	return "give all nodes the setting breaker with " + kind + "=off, and reload them"
 }
 
-// readLeft finds out who leaves the waiting jobs to others. Only a job at risk costs a call.
+// readLeft finds out which takers leave each waiting job to others. That happens only to a job at risk, which has
+// crashed or has one attempt left, so other jobs cost no call to Redis.
 func (s *scene) readLeft(ctx context.Context, st *store.Store, jobs []job) (err error) {
 	s.leftBy = map[string][]blame.Taker{}
 	for _, j := range jobs {

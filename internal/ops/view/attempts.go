@@ -10,9 +10,14 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// AttemptsUsed is the count of attempts that people see. Unlike Record.Attempts it includes the one
-// that runs, that has completed the job, or that a cancel has ended. It can exceed the maximum, since earlier
-// crashes count once they are known to be the job's fault.
+// Redis counts only the failed attempts of a job, and stores its log as one list of lines. People expect something
+// else: a job that has completed at once has used one attempt, and each log line belongs to an attempt. These
+// functions derive such facts from a job's record, so that the command line and the dashboard show them in the same
+// way.
+
+// AttemptsUsed returns the number of attempts to show to people. Unlike Record.Attempts, it includes the attempt
+// that is running, that has completed the job, or that a cancel has ended. The number can exceed the job's maximum,
+// because earlier crashes start to count once they are known to be the job's fault.
 func AttemptsUsed(r queue.Record) int {
 	if r.State == queue.Active || r.State == queue.Completed || CancelledWhileRunning(r) {
 		return r.Attempts + 1
@@ -27,10 +32,11 @@ func CancelledWhileRunning(r queue.Record) bool {
 	return r.State == queue.Cancelled && !r.LastStart.IsZero() && !hasFailed
 }
 
-// HidesAttempts reports that a job was cancelled, and that nothing is kept that could tell whether it was running.
+// HidesAttempts reports whether a job was cancelled, and so little of it is kept that nobody can tell whether it
+// was running.
 func HidesAttempts(r queue.Record) bool { return r.State == queue.Cancelled && HasOnlyID(r) }
 
-// Stopping is what people are told of an active job that was cancelled.
+// Stopping is the text shown for an active job that was cancelled.
 const Stopping = "it was cancelled, and is stopping"
 
 // ReadStopping returns the ids of the active jobs of a queue that were cancelled, and whose handlers still run.
@@ -48,11 +54,11 @@ func IsStopping(ctx context.Context, s *store.Store, r queue.Record) (bool, erro
 	return isMarked, store.Wrap("read", r.Queue, r.ID, err)
 }
 
-// AfterReason returns the text of an error for a place behind its reason. The text of a panic
-// begins with that word itself.
+// AfterReason returns the text of an error for display after its reason. It removes the reason from the start of
+// the text, because the text of a panic already begins with "panic: ".
 func AfterReason(reason, text string) string { return strings.TrimPrefix(text, reason+": ") }
 
-// LogPart has the log lines of one run of a handler. An attempt that snoozes or is interrupted has
+// LogPart holds the log lines of one run of a handler. An attempt that snoozes or is interrupted consists of
 // several runs.
 type LogPart struct {
 	Attempt   int       // 0 if it is not known
@@ -85,8 +91,9 @@ func LogParts(r queue.Record) (parts []LogPart) {
 	return parts
 }
 
-// numberParts gives each part the attempt of the next error after its start. An error in the
-// millisecond of the start belongs to the part before, unless that has one already.
+// numberParts sets the attempt of each part, which is the attempt of the first error after the part's start. An
+// error in the same millisecond as the start is ambiguous. It belongs to the previous part, unless that part
+// already has an error of its own.
 func numberParts(parts []LogPart, r queue.Record) {
 	oldest := len(r.Errors) - 1
 	next, taken := oldest, len(r.Errors) // indices of r.Errors
@@ -104,7 +111,8 @@ func numberParts(parts []LogPart, r queue.Record) {
 		switch {
 		case next < 0:
 			parts[i].Attempt = r.Attempts + 1
-		case next < oldest || r.ErrorCount <= len(r.Errors): // else the error of this part may be deleted
+		// otherwise this part's error may be among the deleted old ones
+		case next < oldest || r.ErrorCount <= len(r.Errors):
 			parts[i].Attempt = r.Errors[next].Attempt
 		}
 	}

@@ -9,13 +9,17 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Crashed says what a dead job has probably crashed, such as "vm8 and vm10", or "". failures are its last ones, newest
-// first. The crashes of a node or worker that the live nodes name as failing are not the job's fault.
+// A job may be dead because it has crashed the nodes or workers that ran it. If an operator retries it, it can
+// crash them again. These functions recognize such a job from its failures, so that the operator can be warned.
+
+// Crashed names the nodes or workers that a dead job has probably crashed, such as "vm8 and vm10", or returns "".
+// failures are the job's last failures, newest first. A crash is not blamed on the job if the live nodes report
+// that the crashed node or worker is failing itself.
 func Crashed(failures []queue.Failure, live []queue.NodeInfo) string {
 	return deadstore.Crashed(failures, func(f queue.Failure) bool { return isNamed(f, live) })
 }
 
-// isNamed reports whether an attempt ran on a node or worker that fails while others complete.
+// isNamed reports whether an attempt ran on a node or worker that keeps failing while others complete their jobs.
 func isNamed(f queue.Failure, live []queue.NodeInfo) bool {
 	for _, n := range live {
 		for _, b := range n.Breakers {
@@ -29,8 +33,8 @@ func isNamed(f queue.Failure, live []queue.NodeInfo) bool {
 	return false
 }
 
-// RetryWarning names the first dead job that matches f and has probably crashed nodes or workers.
-// It is "" if there is none. It ignores errors: the retry itself reports them.
+// RetryWarning returns a warning about the first dead job that matches f and has probably crashed nodes or workers,
+// or "" if there is no such job. It ignores errors, because the retry itself will report them.
 func RetryWarning(ctx context.Context, c *queue.Client, name string, f queue.Filter) string {
 	live, _ := c.Nodes(ctx)
 	warning := func(r *queue.Record) string {

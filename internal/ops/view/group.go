@@ -7,7 +7,11 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Grouping is the group of a job and its order. It is empty for a job without a group.
+// A group can keep its jobs waiting in many ways: it can be blocked, paused, held, or at a limit. Users see that in
+// two places. One is the JSON of the group, and the other is a sentence on a waiting job that says what holds it
+// back (HeldBack).
+
+// Grouping is the group and the order of a job, as part of its JSON. It is empty for a job without a group.
 type Grouping struct {
 	Group string      `json:"group,omitempty" doc:"A key such as a tenant. The groups of a queue share its workers fairly."`
 	Order queue.Order `json:"order,omitempty" enum:"strict,skip-dead" doc:"The job runs alone in its group. If it is dead, strict blocks the group and skip-dead goes on."`
@@ -45,8 +49,8 @@ func NewRankedGroup(g store.RankedGroup) Group {
 	return v
 }
 
-// HeldBack says how its group or the rate of its queue holds a waiting job back, or returns "".
-// Package stuck finds the other reasons.
+// HeldBack returns a sentence that says how a waiting job is held back by its group or by the rate of its queue, or
+// "" if it is not. Package stuck finds the other reasons for a wait.
 func HeldBack(q queue.QueueInfo, g queue.GroupInfo, jobID string) string {
 	group := "Group " + g.Name
 	if g.Name == queue.NoGroup {

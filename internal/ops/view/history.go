@@ -7,7 +7,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/historystore"
 )
 
-// Act is the JSON of an entry of the audit log. Its name is that of a released schema in OpenAPI.
+// Kelpie keeps two records of the past, and users can fetch both as JSON. The audit log says who has changed what.
+// The history of a queue counts its jobs over the last hour, day and week, for charts.
+
+// Act is the JSON of an entry of the audit log. The type cannot be renamed, because a released OpenAPI schema has
+// this name.
 type Act struct {
 	At     Time   `json:"at"`
 	Who    string `json:"who" doc:"The name of a token, USER via TOKEN, cli:USER@HOST, node:NAME or http-open."`
@@ -47,7 +51,7 @@ type HistorySlot struct {
 	Waits     []int64 `json:"waits,omitempty" doc:"Jobs by how long they waited for their first attempt. Only for the range hour."`
 }
 
-// HistoryOf returns the JSON of the last "day" or "week", or else of the last hour.
+// HistoryOf returns the JSON of a history. span is "day" or "week"; any other value means the last hour.
 func HistoryOf(h historystore.History, span string) History {
 	v := History{Until: Time(h.Until), Slots: []HistorySlot{}}
 	s, long := map[string]historystore.Series{"day": h.Day, "week": h.Week}[span]

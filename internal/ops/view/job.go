@@ -12,7 +12,11 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// JobHead is the JSON of a job up to its payload.
+// A job appears in JSON in two sizes. Job is the complete record, for a user who asks for one job. JobItem is an
+// entry of a list, with only the start of the payload. Both begin with the fields of JobHead. The replies to an
+// enqueue and to a reschedule, and the summary of dead jobs, are defined here too.
+
+// JobHead holds the JSON fields that Job and JobItem share.
 type JobHead struct {
 	ID          string      `json:"id"`
 	Kind        string      `json:"kind"`
@@ -44,12 +48,12 @@ type JobHead struct {
 	Grouping
 }
 
-// HasOnlyID reports that a job has ended without a retention, and that its chosen id or its
-// idempotency key stays taken for 10 minutes. So long it is counted, and is in the list of its
-// state, unless that has a filter. It has no payload, result or log. Each view marks it as NotKept.
+// HasOnlyID reports whether a job has ended without a retention, and is stored only to keep its chosen id or its
+// idempotency key taken for 10 minutes. During that time the job is counted, and appears in the unfiltered list of
+// its state. It has no payload, result or log. Every display marks it as NotKept.
 func HasOnlyID(r queue.Record) bool { return r.Forgotten && r.Retention == 0 }
 
-// What people are told of a job that has only its id.
+// These texts are shown for a job for which HasOnlyID is true.
 const (
 	NotKept    = "not kept"
 	WhyNotKept = "only its id stays taken, for up to 10 minutes; a retention keeps the payload, the log and the output"
@@ -166,7 +170,8 @@ func JobOf(r queue.Record) Job {
 	return j
 }
 
-// JSON encodes the job and keeps the bytes of payload and result, which an encoder would compact.
+// JSON encodes the job with encode, but keeps the exact bytes of the payload and the result. An encoder would
+// remove their white space, so they are replaced by placeholders during the encoding.
 func (j Job) JSON(encode func(any) ([]byte, error)) (json.RawMessage, error) {
 	originals := map[string][]byte{} // by placeholder
 	for _, field := range []*json.RawMessage{&j.Payload, &j.Result} {
@@ -182,7 +187,8 @@ func (j Job) JSON(encode func(any) ([]byte, error)) (json.RawMessage, error) {
 	return b, err
 }
 
-// JobItem is a job in a list. Whole payloads would make the list as large as the queue.
+// JobItem is a job in a list. It contains only the start of the payload, because whole payloads would make the list
+// as large as the queue.
 type JobItem struct {
 	JobHead
 	PayloadSize  int               `json:"payload_size"`
@@ -196,19 +202,19 @@ func JobItemOf(r queue.Record) JobItem {
 	return JobItem{headOf(r), r.PayloadSize, PayloadStart(r), r.Meta.Map(), failuresOf(r.Errors)}
 }
 
-// Stored is the JSON of one job that was stored.
+// Stored is the JSON result of enqueueing one job.
 type Stored struct {
 	ID      string `json:"id"`
-	Existed bool   `json:"existed,omitempty"` // and was not stored again
+	Existed bool   `json:"existed,omitempty"` // a job with this id existed, so nothing was stored
 	KeyHeld
 }
 
-// Line is the JSON of one job of a file.
+// Line is the JSON result for one job of a bulk enqueue from a file or an upload.
 type Line struct {
 	Line    int    `json:"line"`
-	Element int    `json:"element,omitempty"` // of an array
+	Element int    `json:"element,omitempty"` // the job's position in a JSON array
 	ID      string `json:"id,omitempty"`
-	Existed bool   `json:"existed,omitempty"` // and was not stored again
+	Existed bool   `json:"existed,omitempty"` // a job with this id existed, so nothing was stored
 	KeyHeld
 	Error     string `json:"error,omitempty"`
 	QueueFull bool   `json:"queue_full,omitempty"` // the error is that the queue is at its capacity
@@ -223,11 +229,11 @@ type Line struct {
 	State    queue.State `json:"state,omitempty" doc:"The present state of the job that has the id."`
 }
 
-// KeyHeld is the JSON of an enqueue whose key was held.
+// KeyHeld holds the JSON fields that say what an enqueue did when another job held its unique key.
 type KeyHeld struct {
 	Duplicate bool `json:"duplicate,omitempty"` // no new job was stored
 	Replaced  bool `json:"replaced,omitempty"`  // the job with the key got the new content
-	NotKept   bool `json:"not_kept,omitempty"`  // it has started without await, so it keeps no result
+	NotKept   bool `json:"not_kept,omitempty"`  // that job has started without await, so its result will not be kept
 }
 
 // KeyHeldOf says whether another job had the unique key.
@@ -260,6 +266,6 @@ func DeadGroupOf(g queue.DeadGroup) DeadGroup {
 	return DeadGroup{g.Cause, g.Queue, g.Kind, g.Error, g.Jobs, Time(g.First), Time(g.Last)}
 }
 
-// MaySeeOutput reports whether a caller that may read a job may also read its output. That of a crontab's
-// line often shows the command and its secrets, so it needs the role payload.
+// MaySeeOutput reports whether a caller that may read a job may also read its output. The output of a crontab entry
+// often shows the command and its secrets, so it needs the role payload.
 func MaySeeOutput(queue string, hasPayload bool) bool { return hasPayload || !cronqueue.Is(queue) }

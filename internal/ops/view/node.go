@@ -15,6 +15,10 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// Operators list the nodes to see what each one serves and whether it is healthy. They also ask which node is the
+// sweeper. If no node is, they need the reason, such as a foreign key in place of the sweeper's lock. So besides
+// the JSON of nodes, this file reads that lock and explains its state (Leader).
+
 // Node is the JSON of a node.
 type Node struct {
 	Name           string   `json:"name"`
@@ -80,7 +84,8 @@ func QueuesOf(n queue.NodeInfo) []string {
 	return union(slices.Sorted(maps.Keys(n.Queues)), slices.Sorted(maps.Keys(n.Pulled)))
 }
 
-// LockTTL is the expiry of a node's lock. A key that lasts much longer is not such a lock.
+// LockTTL is the expiry time that a node sets on the sweeper's lock. A key that lasts much longer was not written
+// by a node.
 const LockTTL = 3 * time.Second
 
 // Sweeper is the JSON of "kelpie sweeper".
@@ -95,7 +100,7 @@ type Sweeper struct {
 	Trouble        string `json:"trouble"`
 }
 
-// Lock is the key of the sweeper's lock.
+// Lock is the JSON of the Redis key that holds the sweeper's lock.
 type Lock struct {
 	Type  string `json:"type"`
 	TTLMS int64  `json:"ttl_ms"`
@@ -107,7 +112,7 @@ type Leader struct {
 	Found  lock.Found
 	Epoch  int64
 	nodes  []queue.NodeInfo
-	Holder queue.NodeInfo // of the lock; has only session and name if it is not alive
+	Holder queue.NodeInfo // the node that holds the lock; only Session and Name are set if it is not alive
 	Alive  bool
 }
 
@@ -136,7 +141,7 @@ func ReadLeader(ctx context.Context, c *queue.Client) (r Leader, err error) {
 	return r, nil
 }
 
-// Since is the start of the last term. An epoch is a time in µs.
+// Since returns when the last sweeper was elected. An epoch is the time of an election, in microseconds.
 func (r Leader) Since() time.Time {
 	if r.Epoch == 0 {
 		return time.Time{}
@@ -144,7 +149,7 @@ func (r Leader) Since() time.Time {
 	return time.UnixMicro(r.Epoch).UTC()
 }
 
-// ttlMS is the expiry of the lock in ms; -1: never.
+// ttlMS returns the milliseconds until the lock expires, or -1 if it never does.
 func (r Leader) ttlMS() int64 { return max(r.Found.TTL.Milliseconds(), -1) }
 
 // Trouble says in one sentence why no node is the sweeper, "" if one is.

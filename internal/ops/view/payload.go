@@ -2,6 +2,10 @@ package view
 
 import "strings"
 
+// If a handler cannot decode a job's payload, a plain retry fails in the same way. So the advice for such a job is
+// different: correct the payload or the handler first. These functions recognize the case for handlers in Go,
+// Python and TypeScript, and supply the command.
+
 // IsBadPayload reports whether the error of a job says that its handler could not decode the payload.
 // It goes by the text, because pull workers send no reason, and a group of dead jobs has none.
 func IsBadPayload(text string) bool {

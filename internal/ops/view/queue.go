@@ -14,16 +14,22 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// "kelpie queues" and the HTTP API show more about a queue than its counts: how many nodes serve it, which kinds
+// have no handler, how much memory it uses, and where its limits come from. ReadQueueFacts gathers those facts, and
+// QueueOf turns them into JSON. An "override" is a limit that an operator has set in place of the value that an app
+// declares.
+
 // QueueFacts is a queue with all that "kelpie queues" shows of it.
 type QueueFacts struct {
 	queue.QueueInfo
 	Nodes    int      // number of nodes that serve it
-	Unserved []string // kinds with open jobs and without a handler on these nodes
-	Bytes    *int64   // nil: Redis refuses to say it
+	Unserved []string // kinds with unfinished jobs that none of these nodes can handle
+	Bytes    *int64   // its memory; nil if Redis refuses to report it
 	Kinds    []Kind   // only with --kinds
 }
 
-// ReadQueueFacts adds nodes, memory and kinds to the counts.
+// ReadQueueFacts adds the serving nodes and the memory to the counts of each queue. If kinds is set, it also counts
+// the jobs by kind.
 func ReadQueueFacts(ctx context.Context, c *queue.Client, infos []queue.QueueInfo, kinds bool) ([]QueueFacts, queue.Served, error) {
 	nodes, err := c.Nodes(ctx)
 	if err != nil {
@@ -50,7 +56,8 @@ func ReadQueueFacts(ctx context.Context, c *queue.Client, infos []queue.QueueInf
 	return shown, served, nil
 }
 
-// unservedKinds leaves out the kinds that nodes remember although their jobs are gone. After an error it keeps all.
+// unservedKinds returns the kinds of a queue for which nodes have reported a missing handler. Nodes remember such a
+// kind after its jobs are gone, so kinds without jobs are left out. If the count fails, all kinds are returned.
 func unservedKinds(ctx context.Context, c *queue.Client, name string, served queue.Served) []string {
 	kinds := served.UnservedKinds(name)
 	if len(kinds) == 0 {
@@ -183,13 +190,13 @@ type Worker struct {
 // WorkerOf returns the JSON of a pull worker.
 func WorkerOf(w breakerstore.Worker) Worker { return Worker{w.Name, Time(w.LastCall), w.Jobs} }
 
-// Flow is how many jobs came and left.
+// Flow counts the jobs that entered and left a queue. It has nothing to do with package flows.
 type Flow struct {
 	In  int64 `json:"in"`
 	Out int64 `json:"out"`
 }
 
-// Totals count what happened since a queue exists.
+// Totals counts what has happened in a queue since it was created.
 type Totals struct {
 	Enqueued  int64 `json:"enqueued"`
 	Completed int64 `json:"completed"`
@@ -201,7 +208,7 @@ type Totals struct {
 	Stale     int64 `json:"stale"`
 	Removed   int64 `json:"removed"`
 	Expired   int64 `json:"expired"`
-	Refused   int64 `json:"refused,omitempty"` // by its capacity
+	Refused   int64 `json:"refused,omitempty"` // because the queue was at its capacity
 }
 
 // QueueOf returns the JSON of a queue.

@@ -9,6 +9,10 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// A long job can save values and wait for signals, so that it can continue in a later attempt. An operator who
+// looks at such a job needs to see these values, what the job is waiting for, and the command that sends the
+// missing signal.
+
 // Saved is what a job keeps between its attempts, by name.
 type Saved struct {
 	Values    map[string]json.RawMessage `json:"saved,omitempty" doc:"The values that it has saved, by name. Only with the role payload."`
@@ -25,7 +29,8 @@ func SavedOf(r queue.Record) Saved {
 	return s
 }
 
-// readable makes each value valid JSON in UTF-8, so that a damaged one cannot hide its job.
+// readable turns each value into valid JSON in UTF-8. Otherwise one damaged value would make the encoding of the
+// whole job fail.
 func readable(values map[string]json.RawMessage) map[string]json.RawMessage {
 	out := make(map[string]json.RawMessage, len(values))
 	for name, v := range values {
@@ -46,8 +51,8 @@ func SignalCommand(queue, id, name string) string {
 	return strings.Join([]string{"kelpie jobs signal -q", queue, job, ShellQuote(name)}, " ")
 }
 
-// WaitWarning says that a new due time does not end the wait of a job. It is "" for a job that
-// waits for no signal.
+// WaitWarning returns the warning for an operator who reschedules a job that waits for a signal: the new due time
+// does not end that wait. For other jobs it returns "".
 func WaitWarning(r queue.Record) string {
 	if r.WaitsFor == "" {
 		return ""

@@ -12,6 +12,11 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// Users look at a schedule to learn whether it fires and whether its jobs succeed. So its JSON combines the
+// definition with the recent runs and the gaps. A tick is a time at which the schedule should start a job, and a
+// gap is a series of ticks for which no job ran. Schedule is the short form for lists, and ScheduleDetail adds the
+// options and the payload of the job.
+
 // Schedule is the JSON of a schedule in a list.
 type Schedule struct {
 	Name         string        `json:"name"`
@@ -42,7 +47,7 @@ type Schedule struct {
 	Host    string `json:"host,omitempty" doc:"Of a crontab's line, unless any host may run it."`
 	Command string `json:"command,omitempty" doc:"The first 300 characters of a crontab's command. Only with the role payload."`
 
-	Why string `json:"-"` // follows State in text for people
+	Why string `json:"-"` // the text that follows State in output for people
 }
 
 // ScheduleRun is a job that a schedule has started.
@@ -58,14 +63,14 @@ type ScheduleRun struct {
 	StartedByHost bool `json:"started_by_host,omitempty" doc:"The host of a crontab's line has started the run without a job, and this job reports it."`
 }
 
-// ScheduleGap is a row of ticks that got no run.
+// ScheduleGap is a series of consecutive ticks that got no run.
 type ScheduleGap struct {
 	First string `json:"first"`
 	Last  string `json:"last"`
 	Ticks int    `json:"ticks"`
 }
 
-// CatchUp is the JSON of a request to run missed ticks.
+// CatchUp is the JSON reply to a request to run missed ticks.
 type CatchUp struct {
 	Runs []ScheduleRun `json:"runs" doc:"The new jobs, the oldest tick first."`
 	Left int           `json:"left" doc:"Missed ticks beyond the limit of one call. Repeat the call when the jobs have ended."`
@@ -84,8 +89,9 @@ func (r RunOrGap) tick() time.Time {
 	return r.Run.Tick
 }
 
-// RunsAndGaps puts the gaps of a schedule between its runs, the latest tick first. Runs of the same tick keep
-// their order. A gap is left out if each of its ticks has a listed job, such as an expired one, which says more.
+// RunsAndGaps merges the runs and the gaps of a schedule into one list, the latest tick first. Runs of the same
+// tick keep their order. A gap is left out if each of its ticks has a listed job, such as an expired job, because
+// that job tells more than the gap.
 func RunsAndGaps(runs []queue.ScheduleRun, gaps []queue.ScheduleGap) (all []RunOrGap) {
 	for i := range runs {
 		all = append(all, RunOrGap{Run: &runs[i]})
@@ -114,7 +120,8 @@ func ScheduleRunOf(r queue.ScheduleRun) ScheduleRun {
 	return v
 }
 
-// CommandOf returns the command of a crontab's line, or "". Only the role payload may see it.
+// CommandOf returns the command of a crontab entry, or "" for any other schedule. Only users with the role payload
+// may see it.
 func CommandOf(s queue.ScheduleInfo) (command string) {
 	if cronqueue.Is(s.Job.Queue) {
 		_ = json.Unmarshal(s.Job.Payload, &command) // the agent stores it as a string

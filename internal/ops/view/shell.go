@@ -6,6 +6,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
+// Much of Kelpie's advice is a command that the operator copies into a shell. Such a command often contains a job
+// id or a group name that a user has chosen. These functions quote that text, so that neither the shell nor the
+// flag parser misreads it.
+
 // ShellQuote quotes a text for a shell if it is necessary.
 func ShellQuote(s string) string {
 	if strings.Trim(s, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_./:=,+@") == "" {
@@ -14,7 +18,8 @@ func ShellQuote(s string) string {
 	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }
 
-// LastArgument writes a user's text as the last argument of a command.
+// LastArgument quotes a user's text for use as the last argument of a command. If the text looks like a flag, "--"
+// is put before it.
 func LastArgument(text string) string {
 	if text != "-" && strings.HasPrefix(text, "-") {
 		return "-- " + ShellQuote(text)
@@ -22,7 +27,8 @@ func LastArgument(text string) string {
 	return ShellQuote(text)
 }
 
-// FinishMoveCommand returns the command line that finishes a transfer, and all others between its two queues.
+// FinishMoveCommand returns the command line that finishes an interrupted move of jobs (a transfer), and all other
+// transfers between the same two queues.
 func FinishMoveCommand(t store.Transfer) string {
 	return "kelpie jobs edit -q " + t.Source + " --set-queue " + t.Target + " " + LastArgument(t.Jobs[0].ID)
 }

@@ -8,6 +8,10 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// A taker is a node or a pull worker that takes jobs. Nodes report when a taker keeps failing the jobs of a kind,
+// or when its jobs seem to hang. This file turns these reports into the JSON of a node and into short texts, so
+// that all displays name the taker in the same way.
+
 // Breaker is the JSON of a circuit breaker.
 type Breaker struct {
 	Kind               string `json:"kind"`
@@ -50,7 +54,8 @@ func longJobsOf(l queue.LongJobsInfo) LongJobs {
 	return LongJobs{l.Kind, l.Queue, l.Jobs, Time(l.Since), l.HoldsLimit, l.HoldsGroups, l.Worker}
 }
 
-// Taker names a pull worker for people, or without one the node.
+// Taker returns the name of a taker for people: the pull worker, or the node if worker is "". It also spells out
+// the special names that stand for several takers.
 func Taker(node, worker string) string {
 	if newcomers := string(blame.Newcomers); node == newcomers || worker == newcomers {
 		return "each new node or worker"
@@ -64,7 +69,8 @@ func Taker(node, worker string) string {
 	return node
 }
 
-// NodeTroubles returns short notes such as "failing resize". Only a kind that others complete is failing.
+// NodeTroubles returns short notes about a node, such as "failing resize". A kind is called failing only if other
+// takers complete it. Otherwise an open breaker is called pausing.
 func NodeTroubles(n queue.NodeInfo) (notes []string) {
 	add := func(note, worker string) {
 		if worker != "" {
@@ -91,7 +97,8 @@ func NodeTroubles(n queue.NodeInfo) (notes []string) {
 	return notes
 }
 
-// AdviceLong says what to do about long jobs. A drain would wait for them, and after a restart new ones would hang.
+// AdviceLong says what to do about jobs that seem to hang. It advises a stop, because a drain would wait for these
+// jobs, and after a restart new jobs would hang too.
 func AdviceLong(node string, l queue.LongJobsInfo) string {
 	return "if they hang, stop " + Taker("node "+node, l.Worker) + " until the cause is removed: once it has stopped, its jobs start again elsewhere, " +
 		"unless they have only one attempt; to see them: kelpie jobs list -q " + l.Queue + " --state active"

@@ -11,6 +11,10 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// Payloads, errors and program output can contain any bytes. Printed as they are, they could break a table, send
+// commands to the operator's terminal, or reverse the direction of the text. These functions make such text safe to
+// show, by escaping or removing those characters.
+
 // PayloadStart returns the start of the payload of a listed job as one line, with … if there is more.
 // It is not escaped for HTML.
 func PayloadStart(r queue.Record) string {
@@ -26,8 +30,8 @@ func PayloadStart(r queue.Record) string {
 	return Visible(start) + "…"
 }
 
-// Visible writes escapes such as \n, \x1b and \u202e for control characters, marks that change the
-// direction of the text, and bytes that are not UTF-8.
+// Visible replaces control characters, marks that change the direction of the text, and bytes that are not UTF-8
+// with escapes such as \n, \x1b and \u202e.
 func Visible(text string) string {
 	var b strings.Builder
 	for text != "" {
@@ -42,8 +46,8 @@ func Visible(text string) string {
 	return b.String()
 }
 
-// EscapeControls replaces the control characters of JSON by escapes. Those below 0x20 are space between
-// values, or escaped already.
+// EscapeControls replaces the control characters in a JSON text with \u escapes. It ignores characters below 0x20,
+// because in valid JSON these occur only as white space between values.
 func EscapeControls(b []byte) []byte {
 	control := func(r rune) bool { return r > ' ' && affectsTerminal(r) }
 	if !bytes.ContainsFunc(b, control) {
@@ -62,7 +66,7 @@ func EscapeControls(b []byte) []byte {
 
 func affectsTerminal(r rune) bool { return IsControl(r) || unicode.Is(unicode.Bidi_Control, r) }
 
-// IsControl reports control characters, and those that end a line or a paragraph.
+// IsControl reports whether r is a control character, or a separator of lines or paragraphs.
 func IsControl(r rune) bool { return unicode.In(r, unicode.Cc, unicode.Zl, unicode.Zp) }
 
 // Printable removes what could break a line or control the terminal: control characters,

@@ -1,6 +1,9 @@
-// Package view has the JSON of jobs, queues, nodes and schedules. The command line and the HTTP
-// API share it. The fields are a promise to users: add new ones, and change none. The tags doc
-// go into the OpenAPI document.
+// Package view defines how jobs, queues, nodes and schedules are shown to users: their JSON, and the
+// texts that several displays share. The command line and the HTTP API both use it, so that they
+// print the same JSON.
+//
+// Users' scripts depend on that JSON, so add new fields but never change an existing one. The struct
+// tags named doc become the descriptions in the OpenAPI document.
 package view
 
 import (
@@ -10,7 +13,7 @@ import (
 // TimeFormat is RFC 3339 with milliseconds in UTC.
 const TimeFormat = "2006-01-02T15:04:05.000Z07:00"
 
-// Time is a time that is null in JSON and "-" in a table if it is zero.
+// Time is a time that is printed in TimeFormat. The zero time is null in JSON, and empty as a string.
 type Time time.Time
 
 func (m Time) MarshalJSON() ([]byte, error) {

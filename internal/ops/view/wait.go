@@ -1,6 +1,7 @@
 package view
 
-// Wait says what an open job waits for.
+// Wait answers a user's question of why an unfinished job has not run or ended yet. It is part of the JSON of a job
+// and of a flow's step. Package stuck works out its content.
 type Wait struct {
 	Job    string `json:"job" doc:"The id of the job."`
 	For    string `json:"for" doc:"What it waits for, for people."`

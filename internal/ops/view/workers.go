@@ -13,6 +13,10 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// Pull workers do not talk to Redis, so only the nodes that they call know about them. Each node lists its callers
+// in its description. A worker may call several nodes, and then each node knows only a part of its jobs. These
+// functions merge the lists into one entry for each worker, for the API, the command line and the dashboard.
+
 // PullWorker is the JSON of a live pull worker.
 type PullWorker struct {
 	Name          string   `json:"name"`
@@ -27,7 +31,8 @@ type PullWorker struct {
 	session string // of the node that it has called last
 }
 
-// PullWorkers returns the workers of some nodes by name. One that calls several nodes is listed once.
+// PullWorkers returns the pull workers of these nodes, sorted by name. A worker that calls several nodes is listed
+// once.
 func PullWorkers(nodes []queue.NodeInfo) []PullWorker {
 	byName := map[string]PullWorker{}
 	for _, n := range nodes {
@@ -47,7 +52,8 @@ func PullWorkers(nodes []queue.NodeInfo) []PullWorker {
 	return Map(slices.Sorted(maps.Keys(byName)), func(name string) PullWorker { return byName[name].completed() })
 }
 
-// merged joins what two nodes know of a worker. Only one node watches each of its leases.
+// merged combines what two nodes know of the same worker. Their numbers of jobs can be added, because each lease is
+// watched by only one node.
 func (w PullWorker) merged(other PullWorker) PullWorker {
 	if other.LastCallAgeMS <= w.LastCallAgeMS {
 		w, other = other, w
@@ -59,7 +65,7 @@ func (w PullWorker) merged(other PullWorker) PullWorker {
 	return w
 }
 
-// union changes neither list, since workers share them.
+// union returns the sorted union of two sorted lists. It modifies neither list, because several workers share them.
 func union(a, b []string) []string {
 	if slices.Equal(a, b) {
 		return a
@@ -71,7 +77,7 @@ func (w PullWorker) completed() PullWorker {
 	if host, isHost := strings.CutSuffix(blame.HostOf(w.Name), ":*"); isHost {
 		w.Host = host
 	}
-	if w.Slots > 0 { // jobs that it has taken ahead wait for a slot
+	if w.Slots > 0 { // jobs that it has prefetched are still waiting for a slot
 		w.Busy = min(w.Busy, w.Slots)
 	}
 	if w.Kinds == nil {
@@ -80,8 +86,8 @@ func (w PullWorker) completed() PullWorker {
 	return w
 }
 
-// VisibleWorkers returns the workers that serve a visible queue, without their other queues. A worker
-// with a hidden queue shows no kinds.
+// VisibleWorkers returns the workers that serve a queue which the viewer may use, and removes their other queues. A
+// worker with such a hidden queue shows no kinds, because they may belong to that queue.
 func VisibleWorkers(workers []PullWorker, mayUse func(queue string) bool) (visible []PullWorker) {
 	isHidden := func(name string) bool { return !mayUse(name) }
 	for _, w := range workers {
@@ -96,7 +102,7 @@ func VisibleWorkers(workers []PullWorker, mayUse func(queue string) bool) (visib
 	return visible
 }
 
-// WithWorkers gives each worker to the node that it has called last.
+// WithWorkers returns the nodes with PullWorkers set. Each worker is listed under the node that it has called last.
 func WithWorkers(nodes []Node, workers []PullWorker) []Node {
 	bySession := map[string][]PullWorker{}
 	for _, w := range workers {
@@ -136,8 +142,8 @@ func firstNames(names []string, more int) string {
 	return fmt.Sprintf("%s and %d more", text, more)
 }
 
-// WorkersText counts workers, as in "2 pull workers with 3 of 8 slots busy". If one does not say how
-// many slots it has, the text counts jobs.
+// WorkersText summarizes workers, as in "2 pull workers with 3 of 8 slots busy". If any worker does not report its
+// number of slots, the text counts active jobs instead.
 func WorkersText(workers []PullWorker) string {
 	busy, slots, knowsSlots := 0, 0, true
 	for _, w := range workers {

@@ -18,6 +18,11 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// These routes let a caller cancel, retry, reschedule or remove jobs. One form names a single job in its path. The
+// other form acts on all jobs that match a filter, and takes two requests as a guard against mistakes. The first
+// request only counts the jobs. The second request repeats that number in the field expect, and is carried out (see
+// plan.go). Package admin does the work, and writes the audit log.
+
 type jobState struct {
 	ID    string      `json:"id"`
 	Queue string      `json:"queue"`
@@ -29,7 +34,7 @@ type newDueTime struct {
 	At    string `json:"at,omitempty" doc:"The job is due at this time."`
 }
 
-// manyJobs is what the body of each action on many jobs has.
+// manyJobs holds the fields that the bodies of all actions on many jobs share.
 type manyJobs struct {
 	admin.Selection
 	Expect  *int64 `json:"expect,omitempty" minimum:"0" doc:"The number of jobs that you counted. Without it nothing is changed."`
@@ -68,7 +73,7 @@ type jobCount struct {
 
 	Warning string `json:"warning,omitempty" doc:"Why the filter may select more jobs than you meant."`
 
-	*actionProgress // with expect, for a caller that wants one JSON value
+	*actionProgress // set after an action, if the caller wants one JSON value and not a stream
 }
 
 type actionProgress struct {
@@ -109,10 +114,12 @@ func actionRoutes() []route {
 	}
 }
 
-// jobQueue returns the queue of the job of the path. That is another one if the call has followed the job.
+// jobQueue returns the queue of the job that the path names. It differs from the queue in the path if the job has
+// moved, and the call has followed it.
 func (c *call) jobQueue() string { return cmp.Or(c.movedTo, c.queue()) }
 
-// jobProblem is the problem of a change of one job, with its present state after a conflict.
+// jobProblem converts the error of an action on one job to an error response. For a conflict, the response includes
+// the job's current state.
 func (c *call) jobProblem(id string, err error) error { return c.jobProblemIn(c.queue(), id, err) }
 
 func (c *call) jobProblemIn(name, id string, err error) error {
@@ -156,7 +163,8 @@ func retryJob(c *call) error {
 		return err
 	}
 	_, err := c.operator().ChangeJob(c.ctx, admin.RetryWith(o), c.queue(), id)
-	if _, hasMoved := errors.AsType[*store.MovedError](err); errors.Is(err, queue.ErrNoJob) && !hasMoved { // among the dead ones
+	// no dead job has this id; find out why
+	if _, hasMoved := errors.AsType[*store.MovedError](err); errors.Is(err, queue.ErrNoJob) && !hasMoved {
 		var r queue.Record
 		if r, err = c.findJob(); r.WaitsFor != "" {
 			err = wrongState.errorf("job %s is not dead: it waits for the signal %s, which /signals/%[2]s sends", id, r.WaitsFor)
@@ -296,12 +304,13 @@ func actOnMany[B bulkBody](c *call, a admin.JobAction) error {
 	return c.countOrApply(plan, in, jobCount{Queue: c.queue(), State: state, Warning: warning})
 }
 
-// checkEmptyGroup looks for "group":"" in the body of an action. That is no filter, and some callers
-// send every field. But if it is the only one, it is probably a variable without a value. Then it must
-// not end the jobs of all groups.
+// checkEmptyGroup handles "group":"" in the body of an action. An empty group means no filter, and must be allowed
+// because some callers send every field. But if it is the only filter, it probably comes from a variable that was
+// not set, and the action would hit the jobs of all groups. In a queue with groups, any such action but a retry is
+// therefore refused. In all other cases the caller gets a warning.
 func (c *call) checkEmptyGroup(body []byte, in manyJobs, a admin.JobAction) (warning string, err error) {
 	var sent map[string]*json.RawMessage
-	if _ = json.Unmarshal(body, &sent); sent["group"] == nil || in.Group != "" { // it was read before
+	if _ = json.Unmarshal(body, &sent); sent["group"] == nil || in.Group != "" { // the body is known to be valid
 		return "", nil
 	}
 	const rule = `leave the field out for all groups, or send "-" for the jobs without one`
@@ -317,8 +326,8 @@ func (c *call) checkEmptyGroup(body []byte, in manyJobs, a admin.JobAction) (war
 	return `group "" selects the jobs of all groups; ` + rule, nil
 }
 
-// words has the fields as the caller wrote them, for the audit log. The text of an error has no
-// quotes, so it comes last.
+// words describes the filter for the audit log, with the values as the caller wrote them. The text of the error
+// filter is not quoted, so it comes last.
 func (s manyJobs) words() string {
 	var parts, last []string
 	for _, f := range admin.Fields {

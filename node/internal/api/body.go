@@ -21,6 +21,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/input"
 )
 
+// A JSON request body is checked against the same schema that the OpenAPI document publishes for its route. So the
+// documentation and the checks cannot drift apart, and a misspelt field is refused instead of ignored. The caller
+// gets all faults in one response, each with the path of its field.
+
 // decode checks the body against the schema of route.body, and stores it in v.
 func (c *call) decode(v any) error {
 	text, err := c.readJSON()
@@ -71,8 +75,8 @@ func (c *call) unmarshal(text []byte, v any) error {
 	return nil
 }
 
-// fieldPath returns the path of the wrong field as the API spells it. The error of encoding/json also has
-// the indexes of arrays and the sender's capital letters, so fieldPath keeps only names, in lower case.
+// fieldPath returns the path of the invalid field as the API spells it. The path in the error of encoding/json also
+// contains array indexes and the sender's capital letters. So fieldPath keeps only the names, in lower case.
 func fieldPath(e *json.UnmarshalTypeError, body []byte) string {
 	body = bytes.ToLower(body)
 	names := strings.Split(strings.ToLower(e.Field), ".")
@@ -80,15 +84,15 @@ func fieldPath(e *json.UnmarshalTypeError, body []byte) string {
 	return strings.Join(names, ".")
 }
 
-// bodyCheck finds the faults of valid JSON. The validator of package jsonschema reports only
-// one fault, and needs the decoded value, which can take a hundred times the size of its text.
-// This one reads the text in place, skips payloads and results, and stops at maxFaults.
+// bodyCheck checks valid JSON against a schema. The validator of package jsonschema is not used, because it reports
+// only one fault, and needs the decoded value, which can take a hundred times the memory of its text. bodyCheck
+// reads the text in place, skips payloads and results, and stops after maxFaults.
 type bodyCheck struct {
 	named map[string]*jsonschema.Schema
 	faults
 
-	last  *jsonschema.Schema // of an object; the elements of a list share it
-	names []string           // of its fields, sorted
+	last  *jsonschema.Schema // the schema of the last object, which the elements of a list share
+	names []string           // the sorted field names of that schema, as a cache
 }
 
 func (b *bodyCheck) fail(path []byte, format string, args ...any) {
@@ -117,8 +121,8 @@ func (b *bodyCheck) value(s *jsonschema.Schema, path, text []byte) {
 	}
 }
 
-// object reports the fields in the order of their names, and unknown ones last. As in
-// encoding/json, the case of a name does not matter, and a field can be there twice.
+// object checks an object. It reports faults in the order of the field names, and unknown fields last. As in
+// encoding/json, the case of a name does not matter, and a field may appear twice.
 func (b *bodyCheck) object(s *jsonschema.Schema, path, text []byte) {
 	if b.last != s {
 		b.last, b.names = s, slices.Sorted(maps.Keys(s.Properties))
