@@ -25,6 +25,10 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// Each handler of the API gets a call, which bundles the HTTP request with its caller and a client for Redis. The
+// methods here do what all handlers need: check the parameters, read the body within a size limit, and write a
+// reply or a stream. So all routes treat bad input in the same way, and a handler only has to return an error.
+
 const (
 	mediaJSON    = "application/json"
 	mediaLines   = "application/jsonl"
@@ -32,8 +36,8 @@ const (
 	mediaBytes   = "application/octet-stream"
 )
 
-// call is one request. For a route with roles, caller and client are set, the parameters are
-// valid, and the caller may use the queue in the path.
+// call is one request to the API. If the route needs a role, the handler can rely on this: caller and client are
+// set, the parameters are valid, and the caller may use the queue in the path.
 type call struct {
 	*service
 	route   *route
@@ -42,10 +46,10 @@ type call struct {
 	ctx     context.Context
 	query   url.Values
 	caller  *access.Caller
-	expiry  *access.ExpiredError // of the caller's token; only with route.finishesLeases
+	expiry  *access.ExpiredError // set if the token has expired, which only route.finishesLeases allows
 	client  *queue.Client
 	movedTo string // the queue to which the call has followed the job of its path
-	status  int    // of the answer; 0 until it begins
+	status  int    // the HTTP status of the answer; 0 until the answer begins
 }
 
 func (c *call) queue() string { return c.r.PathValue("queue") }
@@ -53,9 +57,9 @@ func (c *call) queue() string { return c.r.PathValue("queue") }
 // param is a parameter in the path, the query or a header.
 type param struct {
 	in, name, doc string
-	check         func(string) error // says "must be ..."; may be nil
-	values        []string           // instead of check, if it takes one of these
-	list          bool               // it takes several values between commas
+	check         func(string) error // its error has the form "must be ..."; may be nil
+	values        []string           // the allowed values, in place of check
+	list          bool               // it takes several values, separated by commas
 	repeats       bool               // it may be given several times, and a comma is part of a value
 }
 
@@ -153,8 +157,8 @@ func (c *call) checkEncoding() error {
 	return nil
 }
 
-// readBody returns the body as UTF-8. An empty one is route.emptyBody. It ignores Content-Type, which
-// "curl -d" sets wrongly.
+// readBody returns the body as UTF-8. For an empty body it returns route.emptyBody. It ignores Content-Type,
+// because "curl -d" sets that header wrongly.
 func (c *call) readBody() ([]byte, error) {
 	if err := c.checkEncoding(); err != nil {
 		return nil, err
@@ -178,7 +182,8 @@ func (c *call) readBody() ([]byte, error) {
 	return text, nil
 }
 
-// trustedLength is the most memory that a caller gets by only announcing a body.
+// trustedLength is the largest Content-Length for which memory is allocated in advance. Otherwise a caller could
+// use up memory just by announcing large bodies.
 const trustedLength = 32 << 10
 
 // readAll is io.ReadAll with one allocation for a short body of known length.
@@ -191,8 +196,8 @@ func readAll(r io.Reader, length int64) ([]byte, error) {
 	return buffer.Bytes(), err
 }
 
-// unreadable is the problem of a body that cannot be read. Callers do not repeat a bad request,
-// so a failure of the network must not look like one.
+// unreadable returns the error response for a body that cannot be read. A failure of the network gets a status of
+// its own, because callers do not repeat a request that was refused as invalid.
 func unreadable(err error) error {
 	if input.Interrupted(err) {
 		return interrupted.errorf("the body did not arrive: %v. %s", err, interrupted.advice)
@@ -239,12 +244,13 @@ func (c *call) reply(status int, v any) error {
 	return c.send(status, mediaJSON, b)
 }
 
-// listBuffers has the memory of the lists that were sent, unless that was over maxListBuffer.
+// listBuffers recycles the buffers of replyList. A buffer larger than maxListBuffer is not kept.
 var listBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 const maxListBuffer = 256 << 10
 
-// replyList answers with a JSON array. It is for the frequent calls of workers.
+// replyList answers with a JSON array whose elements appendElement writes. It avoids encoding/json, because it
+// serves the frequent calls of pull workers.
 func (c *call) replyList(status, length int, appendElement func(out []byte, i int) []byte) error {
 	buffer := listBuffers.Get().(*[]byte)
 	out := append((*buffer)[:0], '[')
@@ -262,7 +268,7 @@ func (c *call) replyList(status, length int, appendElement func(out []byte, i in
 	return c.send(status, mediaJSON, out)
 }
 
-// send answers with a whole body. It always returns nil, for the handler to return.
+// send answers with a complete body. It always returns nil, so that a handler can end with "return c.send(...)".
 func (c *call) send(status int, media string, body []byte) error {
 	c.w.Header().Set("Content-Length", strconv.Itoa(len(body)))
 	c.begin(status, media)
@@ -278,7 +284,7 @@ func (c *call) stream(media string, part []byte) bool {
 	return err == nil && (!web.CanFlush(c.w) || http.NewResponseController(c.w).Flush() == nil)
 }
 
-// begin prepares a write.
+// begin must precede each write. It renews the write deadline, and sends the status and the headers the first time.
 func (c *call) begin(status int, media string) {
 	renewDeadline(c.w)
 	if c.status == 0 {
@@ -288,7 +294,7 @@ func (c *call) begin(status int, media string) {
 	}
 }
 
-// renewDeadline lets the write timeout count from now, so that a call may wait for longer.
+// renewDeadline restarts the write timeout, so that a call which has waited for long can still answer.
 func renewDeadline(w http.ResponseWriter) {
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(writeTimeout)) // the write reports a closed connection
 }
@@ -296,7 +302,8 @@ func renewDeadline(w http.ResponseWriter) {
 // untilStop returns a context that ends when the client leaves or the server stops.
 func (c *call) untilStop() (context.Context, func()) { return web.UntilStop(c.stopping, c.w, c.r) }
 
-// statusLeft counts a request whose client left before the answer, as nginx does.
+// statusLeft is the status under which the metrics count a request whose client left before the answer. nginx uses
+// the same number.
 const statusLeft = 499
 
 func (c *call) fail(err error) {

@@ -10,7 +10,11 @@ import (
 	"github.com/kelpiehq/kelpie/node/internal/web"
 )
 
-// pages serves the dashboard. The first request builds it.
+// The dashboard shares the node's HTTP address with the API, and gets every path that the API does not use. It is
+// handed in as Source.Dashboard, and built only when somebody first opens it. While the API is off, a browser still
+// reaches the dashboard's handler, and other clients get a JSON error that says how to turn the API on.
+
+// pages returns the handler of the dashboard.
 func (s *Server) pages() http.HandlerFunc {
 	pages := sync.OnceValue(func() http.Handler {
 		return s.source.Dashboard(web.Source{
@@ -31,7 +35,8 @@ func writeOff(w http.ResponseWriter, r *http.Request) {
 	apiOff.errorf("This node has no tokens. %s", apiOff.advice).write(w, r)
 }
 
-// countToken records the result of the check of a token.
+// countToken records the result of a token check in the metrics: when a token was last used, or that one was
+// refused.
 func (m *Metrics) countToken(c *access.Caller, err error) {
 	_, expired := errors.AsType[*access.ExpiredError](err)
 	if err == nil && !c.IsUser {

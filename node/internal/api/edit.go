@@ -11,7 +11,11 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// newValues are what an edit can set in many jobs.
+// A job with a wrong payload, kind or queue would fail again after a retry. These routes let an operator correct it
+// in place, or enqueue a corrected copy. An edit can make a job do anything and reveals its content, so it needs
+// both the roles operate and payload. A copy is also allowed with enqueue and payload.
+
+// newValues are the fields that an edit can set in many jobs at once. A payload can be set only in a single job.
 type newValues struct {
 	Kind     *string `json:"set_kind,omitempty" doc:"The new kind."`
 	Priority *int    `json:"set_priority,omitempty" minimum:"0" maximum:"9" doc:"The new priority."`
@@ -55,7 +59,7 @@ func editRoutes() []route {
 	}, many}
 }
 
-// edit checks the values, and that the caller may use the new queue.
+// edit converts the values to a queue.Edit. It checks them, and checks that the caller may use the new queue.
 func (in newValues) edit(c *call) (e queue.Edit, _ error) {
 	var all faults
 	if e.Priority = in.Priority; in.Kind != nil {

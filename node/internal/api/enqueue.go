@@ -22,7 +22,15 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// newJob describes what input.KeyedJob reads.
+// Producers without a connection to Redis enqueue over HTTP, either one job or many jobs in a request. A request
+// with many jobs can be of any size, so it is read and stored in chunks. It is not atomic: the answer has a line
+// for each job, which says whether that job was stored, and ends with the totals.
+//
+// The hard part is when to send that answer. A client that streams its jobs wants each line at once. But most
+// clients and proxies read nothing until they have sent the whole body, so for them the answer is held back in
+// memory.
+
+// newJob exists only for the OpenAPI schema. The body is really parsed by input.KeyedJob.
 type newJob struct {
 	Kind  string `json:"kind" doc:"Says which handler runs the job."`
 	Queue string `json:"queue,omitempty" doc:"Default: the queue of the path or the query, else default."`
@@ -50,7 +58,8 @@ type enqueueTotals struct {
 	Error  string `json:"error,omitempty" doc:"Why the rest of the body was not read. The rest counts as one failed job."`
 }
 
-// enqueueReport is the answer for many jobs as one value. jobStream writes it in parts.
+// enqueueReport is the answer for many jobs if the caller wants a single JSON value. It exists for the schema;
+// jobStream writes the text in parts.
 type enqueueReport struct {
 	Jobs []view.Line `json:"jobs"`
 	enqueueTotals
@@ -80,12 +89,12 @@ func enqueueRoutes() []route {
 	}}
 }
 
-// traced returns the context of the call with the span of its header traceparent.
+// traced returns the context of the call, with the span from the header traceparent as its parent span.
 func (c *call) traced() context.Context {
 	return tracing.WithParent(c.ctx, c.r.Header.Get("Traceparent"))
 }
 
-// badJob is the problem of a job that cannot be read.
+// badJob returns the error response for a job that cannot be parsed.
 func badJob(err error) error {
 	if all, ok := errors.AsType[input.FieldErrors](err); ok {
 		return faults(view.Map(all, func(e input.FieldError) fault { return fault{"body." + e.Field, e.Text} })).err()
@@ -123,7 +132,7 @@ func enqueueOne(c *call) error {
 	return c.replyStored(o, warning)
 }
 
-// locate sets the header Location to the job or flow with this id below a path.
+// locate sets the header Location to the URL of a job or flow, which is path followed by the escaped id.
 func (c *call) locate(path, id string) {
 	if id = url.PathEscape(id); id == "." || id == ".." {
 		id = strings.ReplaceAll(id, ".", "%2E")
@@ -132,14 +141,13 @@ func (c *call) locate(path, id string) {
 }
 
 const (
-	chunkBudget = 4 * input.MaxLine // bytes of the body for one chunk; only a line far over the limit needs more
+	chunkBudget = 4 * input.MaxLine // bytes that one chunk may read; only a line far over the limit needs more
 
-	// maxHeld is how much of the answer waits for the end of a body of known length. Most clients
-	// and proxies read nothing until they have sent everything.
+	// maxHeld is how many bytes of the answer are held back until a body of known length has ended.
 	maxHeld = 8 << 20
 )
 
-// streamMemory is what one request with many jobs passes on to the next.
+// streamMemory holds the buffers of a request with many jobs. A pool passes them on to later requests.
 type streamMemory struct {
 	body     *bufio.Reader
 	items    []input.Item
@@ -149,21 +157,21 @@ type streamMemory struct {
 
 var streamMemories = sync.Pool{New: func() any { return &streamMemory{body: bufio.NewReaderSize(nil, input.ReadBuffer)} }}
 
-// jobStream is one request with many jobs.
+// jobStream is the state of one request with many jobs.
 type jobStream struct {
-	upload // its budget is for one chunk
+	upload // its budget is renewed for each chunk
 	*streamMemory
 	out    bytes.Buffer // lines of the answer that are not sent yet
 	media  string       // of the answer
 	totals enqueueTotals
 	stops  input.Stops
-	first  *problem // of the first job that failed, with the faults of the next ones
+	first  *problem // the error of the first failed job, extended by the faults of later jobs
 
-	unknown bool // a job that failed may be stored
+	unknown bool // a job has failed in a way that may still have stored it
 	full    int  // jobs that a full queue has refused
 
-	hasKeys bool     // a job has had its own key
-	outage  *problem // Redis did not answer for such a job in an earlier chunk
+	hasKeys bool     // some job has brought its own idempotency key
+	outage  *problem // set if Redis did not answer for such a job in an earlier chunk
 }
 
 func enqueueMany(c *call) error {
@@ -172,7 +180,7 @@ func enqueueMany(c *call) error {
 	}
 	s := &jobStream{upload: upload{call: c, resend: "the rest"}, streamMemory: streamMemories.Get().(*streamMemory)}
 	s.tooLong = tooLarge.errorf("a line is %v", input.ErrLongLine)
-	if c.r.Header.Get(keyHeader) != "" { // the key counts by the place in the request
+	if c.r.Header.Get(keyHeader) != "" { // the job ids are derived from the key and each job's position
 		s.resend = "the whole request again"
 	}
 	defer s.interruptOnStop()()
@@ -195,7 +203,8 @@ func enqueueMany(c *call) error {
 		if err := cmp.Or(s.store(chunk.Items), chunk.Err); err != nil {
 			return s.end(err)
 		}
-		// After an early answer, nginx stops sending and Caddy drops lines.
+		// A proxy never gets an early answer, because nginx would then stop sending the body, and Caddy would drop
+		// lines.
 		if full := s.out.Len() > maxHeld; (full || c.r.ContentLength < 0) && !access.IsProxied(c.r) && s.answerEarly() {
 			if !c.stream(s.media, s.out.Next(s.out.Len())) {
 				return nil
@@ -206,8 +215,8 @@ func enqueueMany(c *call) error {
 	}
 }
 
-// store sends the good jobs and writes a line for each job. It returns a failure of Redis that ends
-// the request.
+// store enqueues the valid jobs of a chunk, and adds a line to the answer for each job. It returns an error only
+// for a failure of Redis that must end the request.
 func (s *jobStream) store(items []input.Item) (failure error) {
 	defer clear(items)
 	s.items = items
@@ -223,7 +232,7 @@ func (s *jobStream) store(items []input.Item) (failure error) {
 	return failure
 }
 
-// storeRun is store for jobs of which all or none have their own keys.
+// storeRun is store for consecutive jobs that either all have their own idempotency key, or all lack it.
 func (s *jobStream) storeRun(items []input.Item) (failure error) {
 	requests, outcomes := s.requests[:0], s.outcomes[:0]
 	defer func() {
@@ -235,7 +244,8 @@ func (s *jobStream) storeRun(items []input.Item) (failure error) {
 		it := &items[i]
 		if it.Err != nil {
 			it.Err = badJob(it.Err)
-		} else if it.Err = s.mayUse(it.Request.Queue); it.Err == nil && s.outage != nil { // each chunk would wait as long
+			// fail at once, or each chunk would wait for Redis again
+		} else if it.Err = s.mayUse(it.Request.Queue); it.Err == nil && s.outage != nil {
 			it.Err = s.outage
 		} else if it.Err == nil {
 			it.Err = s.checkGroup(it.Request.Queue, it.Request.Group)
@@ -285,7 +295,8 @@ func (s *jobStream) storeRun(items []input.Item) (failure error) {
 	return failure
 }
 
-// describeSingle adds to the line of a job with its own key what a single enqueue would answer.
+// describeSingle completes the line of a job that has its own idempotency key, so that it says as much as the
+// answer to a single enqueue.
 func (s *jobStream) describeSingle(line *view.Line, it input.Item, o outcome) {
 	if it.Err == nil {
 		if line.Replayed, line.Differs = o.Existed, o.differs; it.Warning != nil {
@@ -322,9 +333,12 @@ func (s *jobStream) failed(it input.Item, line *view.Line) *problem {
 	return p
 }
 
-// end sends the totals. If no job was stored and the answer has not begun, it is a problem. If jobs
-// may be stored, the caller needs the lines with their ids. It also needs them to tell the jobs
-// that met a full queue from those with another error, and for jobs with their own keys.
+// end finishes the answer with the totals. If the answer has not begun and certainly no job was stored, it returns
+// an ordinary error response instead.
+//
+// In three cases the caller gets the lines even if all jobs have failed. If a job may be stored, the caller needs
+// its id. If only some jobs met a full queue, it must tell them from the others. And a job with its own key needs
+// an answer of its own.
 func (s *jobStream) end(err error) error {
 	nothing := s.status == 0 && s.totals.Stored == 0 && !s.unknown && !s.hasKeys
 	if err != io.EOF {

@@ -11,13 +11,17 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// maxUnread is how many ends wait for one stream.
+// A node can serve up to 200 event streams (see events.go), and many of them want the same data. Two types share
+// that work. endHub reads the ends of a queue's jobs from Redis once, and hands them to every stream that wants
+// them. excerpts encodes the counts of a snapshot once for all streams with the same selection.
+
+// maxUnread is how many ended jobs may wait in the inbox of one stream.
 const maxUnread = 20_000
 
 var fellBehind = &endOrError{err: fmt.Errorf("the reader is more than %d ended jobs behind", maxUnread)}
 
-// endHub follows each queue once, and passes its ends to all streams that want them. The zero
-// value is ready.
+// endHub follows each queue once, and passes the ends of its jobs to all streams that want them. The zero value is
+// ready to use.
 type endHub struct {
 	mu        sync.Mutex
 	followers map[string]*follower // by queue
@@ -26,16 +30,16 @@ type endHub struct {
 
 // follower is the goroutine that reads the ends of one queue.
 type follower struct {
-	inboxes int // that want its queue
+	inboxes int // how many inboxes want its queue
 	stop    func()
 	done    chan struct{}
 }
 
-// inbox has the ends that a stream has not sent yet. The hub's mutex guards it.
+// inbox holds the ends that a stream has not sent yet. The hub's mutex guards it.
 type inbox struct {
 	queues []string // sorted
 	unread []*endOrError
-	filled chan struct{} // one slot
+	filled chan struct{} // wakes the stream; has a buffer of one
 }
 
 type endOrError struct {
@@ -43,8 +47,9 @@ type endOrError struct {
 	err   error
 }
 
-// follow sets the queues of an inbox, which must be sorted. nil removes the inbox. It waits for
-// the followers that it ends. The others run until ctx ends.
+// follow sets the queues that an inbox wants. names must be sorted, and nil removes the inbox. It starts a follower
+// for each new queue, which runs until ctx ends. It stops the followers that no inbox wants any more, and waits for
+// them.
 func (h *endHub) follow(ctx context.Context, c *queue.Client, in *inbox, names []string) {
 	var ended []*follower
 	defer func() {
@@ -97,7 +102,8 @@ func (h *endHub) forward(ctx context.Context, c *queue.Client, name string, done
 	}
 }
 
-// deliver never waits, so a slow stream delays no other one. It loses its unread ends instead.
+// deliver adds e to each inbox that wants the queue name. It never waits, so that a slow stream cannot delay the
+// others. A stream whose inbox is full loses its unread ends instead, and gets the error fellBehind.
 func (h *endHub) deliver(name string, e *endOrError) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -127,10 +133,10 @@ func (h *endHub) take(in *inbox) (all []*endOrError) {
 // excerpt is the part of a snapshot that a stream wants and may see. Streams share it.
 type excerpt struct {
 	queues        []string // sorted
-	counts, nodes []byte   // the data of these events; nil: none is due
+	counts, nodes []byte   // the JSON of these two events; nil if the event is not to be sent
 }
 
-// excerpts has those of the newest snapshot. The zero value is ready.
+// excerpts caches the excerpts of the newest snapshot. The zero value is ready to use.
 type excerpts struct {
 	mu       sync.Mutex
 	snapshot *overview.Snapshot

@@ -16,6 +16,11 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// A program that shows live figures, or reacts when jobs end, would have to poll the API. GET /v1/events sends it
+// server-sent events instead. The counts and the nodes come from the snapshots of the overview.Monitor, which all
+// streams share, and are sent only when they change. The ended jobs come from eventhub.go. A stream can stay open
+// for days, so its token is checked again every second.
+
 const (
 	mediaEvents  = "text/event-stream"
 	maxStreams   = 200 // of one node
@@ -180,8 +185,8 @@ func eventData(v any) []byte {
 	return append(b, '\n')
 }
 
-// event sends data, unless it is nil or repeats the last event of its name. It reports whether
-// the client is still there. It does not copy data, which can be large and which streams share.
+// event sends an event, unless data is nil or equals the last event with this name. It reports whether the client
+// is still there. It does not copy data, because data can be large and is shared among streams.
 func (s *eventStream) event(name string, data []byte) bool {
 	if data == nil {
 		return true

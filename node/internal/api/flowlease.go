@@ -14,7 +14,11 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// leasedStep is the part of a lease that only the job of a flow has.
+// A job that belongs to a flow can read the results of earlier steps (its inputs), and can add jobs to later steps.
+// A pull worker does both over HTTP. Its lease says what the job may do. It reads the inputs page by page with a
+// route of their own, and sends the added jobs together with the job's completion.
+
+// leasedStep holds the fields of a leased job that are set only for a job of a flow.
 type leasedStep struct {
 	Flow   string   `json:"flow,omitempty" doc:"The id of the job's flow."`
 	Step   string   `json:"step,omitempty" doc:"The job's step in that flow."`
@@ -56,18 +60,19 @@ func leaseInputs(c *call) error {
 	return c.reply(http.StatusOK, inputList{view.Map(page, view.FlowJobOf), next})
 }
 
-// addedJob describes an element of addedJobs.
+// addedJob describes an element of addedJobs in the OpenAPI schema.
 type addedJob struct {
 	Step          string          `json:"step" doc:"One of adds_to of the lease."`
 	Payload       json.RawMessage `json:"payload,omitempty" doc:"Its bytes are kept."`
 	PayloadBase64 []byte          `json:"payload_base64,omitempty" doc:"A payload that is not JSON."`
 }
 
-// addedJobs is the text of a list of addedJob. bodyCheck skips it: a fault in it makes the job
-// dead, while a refusal would run all jobs of the call again.
+// addedJobs is the unparsed JSON of a list of addedJob. bodyCheck skips it on purpose. A mistake in the list must
+// only make its own job dead. If the request were refused, all jobs that it settles would run again.
 type addedJobs struct{ json.RawMessage }
 
-// parse returns an error that makes the job dead. jobrun.AddJob checks steps and limits.
+// parse returns the added jobs, or an error that makes the job dead. Their steps and the limits are checked later,
+// by jobrun.AddJob.
 func (a addedJobs) parse() (jobs []jobdata.AddedJob, _ error) {
 	if a.RawMessage == nil || string(a.RawMessage) == "null" {
 		return nil, nil

@@ -16,6 +16,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 )
 
+// These routes let a caller watch a flow, and repair it when jobs have failed: retry them, skip them, or cancel the
+// flow. A flow can span several queues, while a token may be limited to some queues. A caller sees a flow only if
+// it may use all the flow's queues. The route that starts a flow is in flowstart.go.
+
 const flowsPerPage = 50
 
 type flowList struct {
@@ -63,7 +67,8 @@ func flowRoutes() []route {
 
 func (c *call) hiddenFlow(f *flows.Flow) bool { return slices.ContainsFunc(f.Queues(), c.hidden) }
 
-// findFlow reads the flow of the path. A hidden flow looks like a missing one.
+// findFlow reads the flow that the path names. A flow that the caller may not see gets the same answer as a missing
+// flow.
 func (c *call) findFlow() (*flows.Flow, error) {
 	id := c.r.PathValue("id")
 	f, err := flows.Get(c.ctx, c.client, id)
@@ -76,7 +81,7 @@ func (c *call) findFlow() (*flows.Flow, error) {
 	return f, nil
 }
 
-// numberCursor reads a cursor that is a number. Without one it returns 0.
+// numberCursor parses the parameter cursor as a positive number. It returns 0 if the parameter is missing.
 func (c *call) numberCursor() (int64, error) {
 	cursor := c.query.Get("cursor")
 	n, err := strconv.ParseInt(cursor, 10, 64)
@@ -113,7 +118,7 @@ func getFlow(c *call) error {
 		err = c.await(wait, f.Wait, func() error { return f.Refresh(c.ctx) })
 	}
 	var waits map[string]stuck.Wait
-	if err == nil && c.caller.Has(access.Read) { // they can quote the error of another job
+	if err == nil && c.caller.Has(access.Read) { // a wait can quote the error of another job
 		waits, err = stuck.OfFlow(c.ctx, c.client, f)
 	}
 	if err != nil {

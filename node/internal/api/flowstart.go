@@ -14,7 +14,12 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 )
 
-// flowLine describes what input.ReadFlow reads.
+// A caller starts a flow by uploading its definition, with one line for each step or job. The upload can be too
+// large for memory, so its lines go into a flows.Draft as they arrive. The flow starts only when the whole body has
+// been read. If a line is wrong, the connection breaks, or the token loses its rights during the upload, nothing
+// starts.
+
+// flowLine exists only for the OpenAPI schema. The lines are really parsed by input.ReadFlowUpload.
 type flowLine struct {
 	Step   string   `json:"step" doc:"The first line with a name defines the step. A later one adds a job to a batch, and has only a payload."`
 	Kind   string   `json:"kind,omitempty" doc:"Says which handler runs the jobs. The first line of a step needs it."`
@@ -47,13 +52,13 @@ func startFlowRoute() route {
 	}
 }
 
-// flowUpload is the body of a flow.
+// flowUpload reads the body of a request that starts a flow.
 type flowUpload struct {
-	upload // its budget is for one line
+	upload // its budget is renewed whenever the draft has grown
 	draft  *flows.Draft
-	size   int      // of the draft, when the budget was renewed
-	queues []string // of the steps so far
-	err    error    // that ended the reading
+	size   int      // the size of the draft when the budget was last renewed
+	queues []string // the queues of the steps read so far
+	err    error    // the error that ended the reading
 }
 
 func (u *flowUpload) allow(queue, group string) error {
@@ -64,8 +69,8 @@ func (u *flowUpload) allow(queue, group string) error {
 	return u.checkGroup(queue, group)
 }
 
-// Read reports the end of the body, which starts the flow, only if the caller still has its
-// rights. It repeats its first error, so that a part of a body never looks like a whole one.
+// Read reads the body. io.EOF makes the flow start, so Read returns it only if the caller still has its rights.
+// After an error, each later call returns the same error, so that a partial body never looks complete.
 func (u *flowUpload) Read(p []byte) (n int, _ error) {
 	if u.err != nil {
 		return 0, u.err

@@ -14,6 +14,10 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// Operators use these routes to find a group that floods a queue, such as a single tenant, and to pause or limit
+// it. A queue can have very many groups. So they are listed in pages, or the caller asks only for the largest
+// groups or for a name.
+
 type groupList struct {
 	Groups   []view.Group `json:"groups" doc:"Those with waiting or active jobs, or with settings."`
 	Unsorted int64        `json:"unsorted" doc:"Waiting jobs that no node has sorted into a group. No group counts them as waiting."`
@@ -111,7 +115,7 @@ func (in groupChange) parse() (queue.GroupLimit, error) {
 	switch {
 	case in == groupChange{}:
 		all.add("body", "give limit, rate, weight, paused or reset")
-	case in.Reset && l != queue.GroupLimit{}: // the group would have no limit between the two steps
+	case in.Reset && l != queue.GroupLimit{}: // otherwise the group would be unlimited between reset and limit
 		all.add("body.reset", "reset: give it without limit, rate and weight")
 	}
 	return l, all.err()
@@ -124,7 +128,7 @@ func changeGroup(c *call) error {
 	}
 	l, err := in.parse()
 	o, name := c.operator(), c.r.PathValue("group")
-	if err == nil && in.Paused != nil && *in.Paused { // before higher limits, which start jobs
+	if err == nil && in.Paused != nil && *in.Paused { // pause first, because a higher limit would start jobs
 		err = o.PauseGroup(c.ctx, c.queue(), name)
 	}
 	if err == nil && in.Reset {

@@ -15,6 +15,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/historystore"
 )
 
+// These routes answer two questions about the past: how many jobs a queue has handled over time, and who has
+// changed what (the audit log). A token that is limited to some queues sees only their part. The handlers that
+// change something write the audit log through the method operator, which is at the end of this file.
+
 type auditLog struct {
 	Entries []view.Act `json:"entries" doc:"The newest first."`
 }
@@ -78,7 +82,8 @@ func getAudit(c *call) error {
 	return c.reply(http.StatusOK, auditLog{view.Map(entries[:min(limit, len(entries))], view.AuditEntryOf)})
 }
 
-// operator entries in the name of the caller. An error of the audit log only goes to the log of the node.
+// operator returns an admin.Operator that acts and writes audit entries in the name of the caller. If an entry
+// cannot be written, the request still succeeds, and the error goes to the node's log.
 func (c *call) operator() admin.Operator {
 	return admin.Operator{Client: c.client, Name: c.caller.Actor(), IsRoutine: !c.caller.MayRetry(), Recorded: func(_ []store.AuditEntry, err error) {
 		if err != nil {

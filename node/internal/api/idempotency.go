@@ -12,6 +12,13 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// If an enqueue times out, the caller cannot know whether its job was stored. With the header Idempotency-Key, it
+// can safely send the request again.
+//
+// The node keeps no table of keys. It derives the job's id from the key, so a repeat finds that id taken and stores
+// nothing, at whichever node it arrives. The job also stores a digest of its content. By that digest, the node
+// notices a key that was reused for a different job, and tells the caller.
+
 const keyHeader = "Idempotency-Key"
 
 var keyParam = param{in: "header", name: keyHeader, doc: "A repeat with this key stores nothing. Ignored for a job with an id, or with on_duplicate replace or update."}
@@ -26,9 +33,9 @@ type outcome struct {
 	err     error
 }
 
-// keyed returns the identity of a job under the Idempotency-Key, or nil if none applies. place
-// tells the jobs of one key apart. All releases must derive the same id, because a repeat can
-// reach a node of another one.
+// keyed returns the id and the digest that a job gets under the request's Idempotency-Key, or nil if no key
+// applies. place distinguishes the jobs that share one key. All releases must derive the same id, because a repeat
+// can reach a node of another release.
 func (c *call) keyed(r *queue.Request, place any) *jobdata.Keyed {
 	return c.keyedBy(c.r.Header.Get(keyHeader), r, place)
 }
@@ -49,8 +56,8 @@ func (c *call) keyedBy(key string, r *queue.Request, place any) *jobdata.Keyed {
 	return &jobdata.Keyed{ID: "k-" + hex.EncodeToString(sum[:16]), Digest: jobdata.DigestOf(head, r.Payload)}
 }
 
-// applyKey prepares job number n of the request for its enqueue. A job with its own key is like
-// the job of a single enqueue, which has the number 0.
+// applyKey gives job number n of the request its id under the idempotency key. own is the job's own key, or "". A
+// job with its own key gets the same id as in a single enqueue, whose job has the number 0.
 func (c *call) applyKey(r *queue.Request, own string, n int) outcome {
 	o := outcome{queue: r.Queue, kind: r.Kind}
 	if own != "" {
@@ -62,8 +69,8 @@ func (c *call) applyKey(r *queue.Request, own string, n int) outcome {
 	return o
 }
 
-// set takes the result of the enqueue. A held unique key is a success. So is a used
-// Idempotency-Key, unless checkRepeats objects.
+// set records the result of the enqueue. It counts as a success if another job holds the unique key. It also counts
+// as a success if the Idempotency-Key was used before, unless checkRepeats later refuses the job.
 func (o *outcome) set(res queue.Result) {
 	used := errors.Is(res.Err, queue.ErrExists) || errors.Is(res.Err, queue.ErrReserved)
 	o.Stored = view.Stored{ID: res.ID, Existed: o.keyed != nil && used, KeyHeld: view.KeyHeldOf(res)}
@@ -72,7 +79,8 @@ func (o *outcome) set(res queue.Result) {
 	}
 }
 
-// checkRepeats compares each job whose key was used before with the job that has used it.
+// checkRepeats compares each job whose key was used before with the stored job that first used it. It refuses or
+// marks a job that is not a true repeat.
 func (c *call) checkRepeats(all []outcome) {
 	byQueue := map[string][]*outcome{}
 	for i := range all {
@@ -96,7 +104,8 @@ func (o *outcome) compare(first jobdata.Header) {
 	switch {
 	case first.Kind == "":
 		o.refuse(unavailable.errorf("the Idempotency-Key has just expired; a repeat stores the job again"))
-	case first.Digest != "" && first.Digest == o.keyed.Digest && (!first.Removed || first.MovedTo != ""): // also after an edit
+	// a true repeat, even if the job was edited since
+	case first.Digest != "" && first.Digest == o.keyed.Digest && (!first.Removed || first.MovedTo != ""):
 	case first.Removed && first.MovedTo == "":
 		o.refuse(wrongState.errorf("the job is not stored: the job under its Idempotency-Key was removed; send it with a new key"))
 	case first.Kind != o.kind:
@@ -106,7 +115,7 @@ func (o *outcome) compare(first jobdata.Header) {
 	}
 }
 
-// refuse drops the id, which belongs to another job.
+// refuse turns the outcome into an error. It drops the id, because that belongs to another job.
 func (o *outcome) refuse(err error) { o.Stored, o.err = view.Stored{}, err }
 
 func usedKey(by string) error {
@@ -131,7 +140,8 @@ func (c *call) replyStored(o outcome, warning string) error {
 	return c.reply(status, enqueued{o.Stored, o.differs, warning})
 }
 
-// uniqueAdvice corrects the advice for an unknown outcome if a repeat of the job is not safe.
+// uniqueAdvice returns the error of an outcome, with other advice in one case. After an unknown outcome, the usual
+// advice is to repeat the call. That is not safe for a job with a unique key and no idempotency key.
 func uniqueAdvice(r *queue.Request, o outcome) error {
 	if o.err == nil || r.Unique == "" || o.keyed != nil || problemOf(o.err, true).Type != outcomeUnknown.path() {
 		return o.err

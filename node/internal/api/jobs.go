@@ -21,11 +21,17 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// These routes read jobs: one job by its id, a filtered list, or a summary of the dead jobs. With ?wait=, a request
+// stays open until its job has ended, which is how a producer gets a result.
+//
+// What a caller sees depends on its roles. With only the role enqueue, it gets the state and the result of a job.
+// The role read adds the details and the errors, and the role payload adds the content.
+
 const (
-	maxJobWait      = time.Minute
-	maxWaiters      = 10_000 // of one node
+	maxJobWait      = time.Minute // requests that may wait at one node at the same time
+	maxWaiters      = 10_000      // of one node
 	jobsPerPage     = 50
-	maxFilterValues = 1000 // kinds or reasons; each job is compared with each
+	maxFilterValues = 1000 // kinds or reasons in a filter; each job is compared with all of them
 )
 
 type jobList struct {
@@ -99,7 +105,8 @@ func jobRoutes() []route {
 	}}
 }
 
-// findJob reads the job of the path from its queue, or from any queue of the caller.
+// findJob reads the job that the path names. If the path names no queue, it searches all queues that the caller may
+// use.
 func (c *call) findJob() (queue.Record, error) {
 	id, names := c.r.PathValue("id"), []string{c.queue()}
 	if c.queue() == "" {
@@ -122,7 +129,8 @@ func (c *call) findJob() (queue.Record, error) {
 	return queue.Record{}, whyNoJob(id, missing)
 }
 
-// whyNoJob is noJob, unless err says that the job is not kept or has moved. The caller may not know of the new queue.
+// whyNoJob returns the 404 response for a job, and says so if err shows that the job is not kept or has moved. It
+// does not name the new queue, because the caller may not be allowed to know it.
 func whyNoJob(id string, err error) error {
 	if errors.Is(err, errOnlyID) {
 		return notFound.errorf("no such job: %s has completed and is %s: %s", id, view.NotKept, view.WhyNotKept)
@@ -135,8 +143,8 @@ func whyNoJob(id string, err error) error {
 
 var errOnlyID = fmt.Errorf("%w: only its id is left", queue.ErrNoJob)
 
-// readJob does not find a completed job of which only the id is left. Clients would take its
-// missing result for null.
+// readJob reads a job, and follows it if it has moved. It treats a completed job of which only the id is left as
+// missing, because clients would mistake its lost result for null.
 func (c *call) readJob(name, id string) (queue.Record, error) {
 	r, err := admin.ReadJob(c.ctx, c.client, name, id)
 	if err == nil && r.State == queue.Completed && view.HasOnlyID(r) {
@@ -152,7 +160,7 @@ func noJob(id string) error {
 func getJob(c *call) error {
 	r, err := c.findJob()
 	if wait, _ := input.Duration(c.query.Get("wait")); err == nil && wait > 0 {
-		r.Payload, r.Saved = nil, queue.Saved{} // thousands of calls may wait
+		r.Payload, r.Saved = nil, queue.Saved{} // free this memory, because thousands of calls may wait
 		r, err = c.awaitEnd(r, wait)
 	}
 	if err != nil {
@@ -187,8 +195,8 @@ func endReason(r queue.Record) string {
 	return ""
 }
 
-// await runs wait until it returns, the time is over, or the server stops. In the last two cases
-// it calls read for the present state. It fails if the token is revoked or expires meanwhile.
+// await calls wait, and cancels it when limit has passed or the server stops. In these two cases it then calls read
+// to get the current state. It fails if the caller's token is revoked or expires during the wait.
 func (c *call) await(limit time.Duration, wait func(context.Context) error, read func() error) error {
 	defer c.waiters.Add(-1)
 	if c.waiters.Add(1) > maxWaiters {
@@ -288,11 +296,12 @@ func (c *call) queryFilter() (queue.Filter, error) {
 var (
 	errFilterTime = errors.New("must be a time such as 2027-01-31T08:30:00Z (in a URL, + is %2B), or how long ago, such as 90m")
 
-	// filterRules replace the rules whose words are for the command line.
+	// filterRules replace those error texts of admin.Fields that are worded for the command line.
 	filterRules = map[string]error{"cause": errors.New("must be a code from /v1/dead/groups"), "since": errFilterTime, "until": errFilterTime}
 )
 
-// filter checks a selection of the body or the query. Ages count back from the time of Redis.
+// filter checks a selection and converts it to a filter. in says where it came from: "body" or "query". An age such
+// as 90m counts back from the time of Redis.
 func (c *call) filter(in string, s admin.Selection) (queue.Filter, error) {
 	for _, f := range admin.Fields {
 		if n := strings.Count(*f.In(&s), ",") + 1; f.List && n > maxFilterValues {

@@ -22,6 +22,14 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// Pull workers, such as the Python and TypeScript workers, get their jobs from a node over HTTP. A worker first
+// polls for jobs, and receives a lease for each. While a job runs, the worker sends heartbeats to keep the lease.
+// At the end it settles the lease, which means that it reports the outcome. If a lease runs out, the attempt counts
+// as crashed.
+//
+// This file only translates these three calls between JSON and package pull, which manages the leases. It refuses
+// as little as it can in a settlement, because a refused result makes a finished job run again.
+
 const (
 	maxLeases    = 100 // in one call
 	maxSlots     = 1_000_000
@@ -49,7 +57,7 @@ type leaseHeartbeat struct {
 	Log      logLines       `json:"log,omitempty" doc:"New lines. A job keeps the last 20."`
 }
 
-// logLines decodes only the lines that a job keeps.
+// logLines decodes only the last lines of a list, because a job keeps no more than jobdata.MaxLogLines.
 type logLines []string
 
 func (l *logLines) UnmarshalJSON(text []byte) error {
@@ -172,7 +180,8 @@ func (c *call) readLeaseRequest() (r pull.Request, err error) {
 		wrong.add("header."+definitionsHeader, "%s: %v", definitionsHeader, err)
 	}
 	r.Address, _, _ = net.SplitHostPort(c.r.RemoteAddr)
-	if slots, err := strconv.Atoi(c.r.Header.Get("Kelpie-Slots")); err == nil && slots > 0 && slots <= maxSlots { // a wrong one must not stop the work
+	// an invalid value is ignored, so that it cannot stop the worker
+	if slots, err := strconv.Atoi(c.r.Header.Get("Kelpie-Slots")); err == nil && slots > 0 && slots <= maxSlots {
 		r.Slots = slots
 	}
 	if header := c.r.Header.Get(cronqueue.AgentHeader); header != "" && slices.Equal(r.Queues, []string{cronqueue.Of(cronqueue.HostOfAgent(r.Worker))}) {
@@ -189,7 +198,7 @@ func lease(c *call) error {
 	ctx, end := c.whileAllowed(c.ctx)
 	defer end()
 	var claims []*queue.Claim
-	var sent []sentJob // in place of claims
+	var sent []sentJob // used in place of claims for a poll that can be repeated
 	if c.isRepeatable(r) {
 		sent, err = c.leaseOnce(ctx, r)
 	} else {
@@ -235,8 +244,8 @@ func (c *call) parseLease(text string) (pull.Lease, error) {
 	return l, c.mayHold(l)
 }
 
-// mayHold refuses a lease that the caller cannot have got: one of a queue that it may not use, or one
-// from after the expiry of its token.
+// mayHold refuses a lease that cannot belong to the caller. That is a lease in a queue that the caller may not use,
+// or a lease that was granted after its token expired.
 func (c *call) mayHold(l pull.Lease) error {
 	if c.expiry != nil && !l.GrantedAt().Before(c.expiry.LeasedBefore) {
 		c.metrics.countToken(nil, c.expiry)
@@ -245,7 +254,8 @@ func (c *call) mayHold(l pull.Lease) error {
 	return c.mayUse(l.Queue)
 }
 
-// readLeases decodes the entries of a call, and returns the lease of each.
+// readLeases decodes a body that is a list of entries, and returns the parsed lease of each. text extracts the
+// lease from an entry.
 func readLeases[T any](c *call, body []byte, entries *[]T, text func(T) string) (leases []pull.Lease, err error) {
 	if err := c.checkJSON(body); err != nil {
 		return nil, err
@@ -288,7 +298,7 @@ func heartbeat(c *call) error {
 	return c.replyStatuses(func(i int) pull.Lease { return leases[i] }, acks, err)
 }
 
-const maxCallID = 64 // bytes of Kelpie-Call that count
+const maxCallID = 64 // only so many bytes of the header Kelpie-Call are used
 
 func settle(c *call) error {
 	body, err := c.readBody()
@@ -310,8 +320,9 @@ func settle(c *call) error {
 	return c.replyStatuses(func(i int) pull.Lease { return all[i].Lease }, acks, err)
 }
 
-// plainCompletions reads the usual body of the clients: only completions, without a result and
-// without white space. It returns nil for any other body, and for one that may have to be refused.
+// plainCompletions is a fast path for the most common body of a settlement: only completions, without results and
+// without white space. It returns nil for any other body, and for a body that may have to be refused. The caller
+// then uses the general parser.
 func (c *call) plainCompletions(body string) []pull.Settlement {
 	const before, after = `{"lease":"`, `","outcome":"completed"}`
 	list, hasStart := strings.CutPrefix(body, "["+before)
@@ -352,8 +363,8 @@ func (c *call) readSettlements(body []byte) ([]pull.Settlement, error) {
 // text travels in the field error, because nodes of 1.9 would refuse a field of its own.
 const snoozeForTurn = "turn"
 
-// parse translates the outcome. It ignores fields that do not belong to it: a refusal would run
-// the job again.
+// parse converts a settlement to the form of package pull. It ignores fields that do not belong to the outcome,
+// because refusing the call would make the job run again.
 func (s leaseSettlement) parse(wrong *faults, at string) (out pull.Settlement) {
 	cause := errors.New(cmp.Or(s.Error, "the worker named no error"))
 	var after time.Duration
@@ -391,8 +402,8 @@ func (s leaseSettlement) parse(wrong *faults, at string) (out pull.Settlement) {
 	return out
 }
 
-// isUnreadable recognizes the errors of the Python and the TypeScript worker for a payload that they cannot decode. A
-// field of its own would be refused by nodes of 1.9.
+// isUnreadable recognizes the errors that the Python and TypeScript workers send for a payload that they cannot
+// decode. It goes by the text, because nodes of 1.9 would refuse a separate field.
 func isUnreadable(text string) bool {
 	return strings.HasPrefix(text, "BadPayload: ") || strings.HasPrefix(text, "DecodeError: the payload does not fit task ")
 }

@@ -15,8 +15,11 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// leasedJob describes what appendLeased writes. Reflection for these fields would be a tenth of a
-// node's work for a job. Add an optional field to leasedExtras.
+// A node encodes every job that it hands to a pull worker, so this JSON is on the hot path. With encoding/json,
+// reflection over the fixed fields would be a tenth of the node's work for a job. So appendLeased writes those
+// fields by hand, and uses encoding/json only for the fields that most jobs lack.
+
+// leasedJob describes what appendLeased writes, for the OpenAPI schema. Add a new optional field to leasedExtras.
 type leasedJob struct {
 	ID          string        `json:"id"`
 	Queue       string        `json:"queue"`
@@ -31,7 +34,7 @@ type leasedJob struct {
 	leasedExtras
 }
 
-// leasedExtras has the fields that most jobs lack, and the payload.
+// leasedExtras holds the fields that most jobs lack, and the payload.
 type leasedExtras struct {
 	Suspect       bool              `json:"suspect,omitempty" doc:"The job has seen two crashes. If the worker goes silent again, it counts as the cause."`
 	Awaited       bool              `json:"awaited,omitempty" doc:"A caller waits for the result, so send it with the completion."`
@@ -46,7 +49,7 @@ type leasedExtras struct {
 	leasedStep
 }
 
-// leasedOptions has the job's timeout and backoff. Durations are in ms, such as "1500ms".
+// leasedOptions holds the job's timeout and backoff. Durations are in milliseconds, such as "1500ms".
 type leasedOptions struct {
 	Timeout string `json:"timeout,omitempty" doc:"Of one attempt. Default 30m."`
 	view.Backoff
@@ -63,7 +66,8 @@ func optionsOf(c *queue.Claim) (o leasedOptions) {
 	return o
 }
 
-// appendLeased keeps the bytes of the payload, which an encoder would compact.
+// appendLeased appends the JSON of a leased job. It copies a JSON payload byte for byte, while an encoder would
+// remove its white space.
 func appendLeased(out []byte, c *queue.Claim, now time.Time) []byte {
 	out = appendString(append(out, `{"id":`...), c.ID)
 	out = appendString(append(out, `,"queue":`...), c.Queue)
@@ -93,7 +97,7 @@ func appendLeased(out []byte, c *queue.Claim, now time.Time) []byte {
 	return append(out, '}')
 }
 
-// extrasOf leaves out the payload.
+// extrasOf returns the optional fields of a leased job, without the payload.
 func extrasOf(c *queue.Claim) leasedExtras {
 	mark := jobrun.MarkOf(c)
 	extras := leasedExtras{
@@ -102,7 +106,7 @@ func extrasOf(c *queue.Claim) leasedExtras {
 		Grouping:   view.Grouping{Group: c.Group, Order: c.Order},
 		leasedStep: leasedStep{Flow: mark.Flow, Step: mark.Step, Inputs: mark.Inputs},
 	}
-	if meta := c.Meta.Map(); len(meta) > 0 { // an empty one is not zero, but has no JSON
+	if meta := c.Meta.Map(); len(meta) > 0 { // an empty map would make extras non-zero without adding a field
 		extras.Meta = meta
 	}
 	if left, expires := jobrun.ExpiresIn(c); expires {

@@ -10,6 +10,10 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// Deploy scripts and operators use these routes to list the nodes, and to drain a node before a restart. Any node
+// answers for the whole cluster, because the list and the order to drain go through Redis. Only /v1/ready is about
+// the answering node itself: a load balancer calls it, without a token.
+
 type nodeList struct {
 	Nodes []view.Node `json:"nodes"`
 	Lost  []view.Node `json:"lost" doc:"Nodes that were declared dead within the last day and have not come back."`
@@ -58,7 +62,7 @@ func readNodes(ctx context.Context, c *queue.Client) (nodeList, error) {
 	})}, err
 }
 
-// visibleNodes returns a copy with only what the caller may see.
+// visibleNodes returns a copy of the list without the sessions, queues and kinds that the caller may not see.
 func (c *call) visibleNodes(l nodeList) nodeList {
 	visible := func(n view.Node) view.Node {
 		if n.Session = c.session(n.Session); slices.ContainsFunc(n.Queues, c.hidden) {

@@ -12,6 +12,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/release"
 )
 
+// Users generate clients from the OpenAPI document at /openapi.json. The document is not written by hand. It is
+// built from the table of routes and the Go types of their bodies, so that it always describes what the node really
+// does. schema.go derives the schemas of those types.
+
 // document is the OpenAPI document.
 type document struct {
 	OpenAPI    string                          `json:"openapi"`
@@ -54,7 +58,7 @@ type mediaType struct {
 	Example json.RawMessage    `json:"example,omitempty"`
 }
 
-// describe writes the OpenAPI document, and adds the types of the routes to all.
+// describe builds the OpenAPI document, and adds the schemas of all bodies to all.
 func describe(routes []route, all schemas) *document {
 	d := &document{
 		OpenAPI: "3.1.0", Info: map[string]string{"title": "Kelpie", "version": release.Number(), "description": conventions},
@@ -63,7 +67,7 @@ func describe(routes []route, all schemas) *document {
 	for _, rt := range routes {
 		all.contentOf(rt.body)
 	}
-	for _, s := range all { // only those of requests: answers may get new fields
+	for _, s := range all { // so far only requests, which refuse unknown fields; answers may get new fields
 		s.AdditionalProperties = &jsonschema.Schema{Not: &jsonschema.Schema{}} // false
 	}
 	for _, rt := range routes {

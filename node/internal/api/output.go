@@ -16,6 +16,11 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// A running job can write output, such as the text that a program prints, and others can follow it live. A pull
+// worker sends that text with one route, and readers fetch it with the other. Both sides give byte offsets. So a
+// repeated write adds nothing twice, and a reader can continue where it stopped. The fence tells a reader when a
+// new attempt has started the output again.
+
 type leaseOutput struct {
 	Lease  string `json:"lease"`
 	Offset int64  `json:"offset" minimum:"0" maximum:"1000000000000000" doc:"How many bytes of UTF-8 the attempt has written before this text."`
@@ -111,7 +116,7 @@ func getOutput(c *call) error {
 			err = errOnlyID
 		}
 		p := problemOf(whyNoJob(id, err), false)
-		p.ID = id // the 404 of a node without this route has none
+		p.ID = id // lets clients tell this from the 404 of an older node without this route
 		return p
 	case err != nil:
 		return err

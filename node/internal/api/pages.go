@@ -14,6 +14,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 )
 
+// A node documents its own API, so that somebody with only curl and an address can get started. /docs lists all
+// routes and types, and each error's type is the path of a page that explains it. These pages are generated from
+// the same routes as the OpenAPI document. A browser gets them as HTML, and other clients as plain text.
+
 const conventions = `Every node answers for the whole cluster. Bodies are JSON. Times are RFC 3339, and durations are
 strings such as "90s", "1h30m" or "2d". Unknown fields and parameters are refused. Answers may get
 new fields at any time. Errors are application/problem+json; "detail" says what is wrong.`
@@ -147,7 +151,8 @@ nav a{display:block;font-size:13px;text-decoration:none}
 @media(min-width:70rem){body{display:grid;grid-template-columns:21rem 1fr;gap:2rem}nav{order:-1;position:sticky;top:0;max-height:100vh;overflow:auto}}
 </style>`
 
-// page answers a browser with HTML, and curl with text. It loads nothing else.
+// page sends the sections as HTML to a browser, and as plain text to other clients. The HTML loads no further
+// files.
 func (c *call) page(sections ...section) error {
 	var text, links []byte
 	if !strings.Contains(c.r.Header.Get("Accept"), "text/html") {

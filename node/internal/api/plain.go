@@ -14,7 +14,13 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/access"
 )
 
-// refusePlain guards a server with a certificate. Health and metrics stay open, for probes.
+// A node with a certificate serves TLS and plain HTTP on the same port. Health probes and Prometheus can then keep
+// using plain HTTP, and a client that forgets https:// gets a clear error instead of a broken connection.
+// dualListener tells the two protocols apart by the first byte of a connection. refusePlain then limits what plain
+// HTTP may do.
+
+// refusePlain refuses requests without TLS, unless the guard admits them. The health checks and the metrics stay
+// open, for probes.
 func refusePlain(guard *access.Guard, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.TLS != nil || guard.AdmitsPlain(r) || slices.Contains(openPaths, r.URL.Path) {
@@ -25,7 +31,7 @@ func refusePlain(guard *access.Guard, next http.Handler) http.Handler {
 	})
 }
 
-// tlsHandshake is the first byte of TLS. No method of HTTP begins with it.
+// tlsHandshake is the first byte of a TLS connection. No HTTP method begins with it.
 const tlsHandshake = 22
 
 // dualListener accepts TLS and plain HTTP on one port. Each new connection waits for its first
@@ -36,7 +42,7 @@ type dualListener struct {
 	accepted chan accepted
 	closed   context.Context
 	cancel   func()
-	start    sync.Once // by the first Accept
+	start    sync.Once // the first Accept starts acceptLoop
 	running  sync.WaitGroup
 }
 
@@ -50,7 +56,7 @@ func newDualListener(l net.Listener, config *tls.Config) *dualListener {
 	return &dualListener{Listener: l, config: config, accepted: make(chan accepted), closed: closed, cancel: cancel}
 }
 
-// Accept returns a *tls.Conn for TLS, by which net/http sets Request.TLS.
+// Accept returns a *tls.Conn for a TLS connection, because net/http sets Request.TLS only for that type.
 func (l *dualListener) Accept() (net.Conn, error) {
 	l.start.Do(func() { l.running.Go(l.acceptLoop) })
 	select {
@@ -70,8 +76,8 @@ func (l *dualListener) Close() error {
 	return err
 }
 
-// acceptLoop passes errors on and continues: net/http pauses after a temporary one, and closes
-// the listener after any other.
+// acceptLoop accepts connections until the listener is closed. It passes errors on to net/http and continues,
+// because net/http itself pauses after a temporary error and closes the listener after any other.
 func (l *dualListener) acceptLoop() {
 	for l.closed.Err() == nil {
 		c, err := l.Listener.Accept()
@@ -112,7 +118,7 @@ func (l *dualListener) detect(c net.Conn) (net.Conn, error) {
 	return peeked, nil
 }
 
-// peekedConn gives back what was read from it.
+// peekedConn is a connection that first returns the bytes which detect has already read.
 type peekedConn struct {
 	net.Conn
 	unread []byte

@@ -13,7 +13,14 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// leftLimit is the most jobs in actionProgress.LeftIDs.
+// An action on many jobs takes two requests, so that a wrong filter does no harm. Suppose that the first request
+// counts 4,210 dead jobs. The second request sends "expect":4210. The node counts again, and refuses if more than
+// 4,631 jobs match, which is 10 % more. Otherwise it acts, and streams its progress.
+//
+// The node remembers nothing between the two requests. Where the exact jobs matter, the first answer contains the
+// field counted, which identifies them. The caller sends it back, and the action then changes no other jobs.
+
+// leftLimit is the largest number of ids in actionProgress.LeftIDs.
 const leftLimit = 1000
 
 // statesOf returns the states that the state in the path of an action stands for.
@@ -49,8 +56,8 @@ func (c *call) countOrApply(plan admin.Plan, in manyJobs, count jobCount) error 
 	return c.apply(plan, count)
 }
 
-// countedText returns jobCount.Counted: the set of jobs, if they are few. For unfinished jobs a dot
-// and the time of the count follow.
+// countedText returns the value of jobCount.Counted. It is the text form of the set of counted jobs, which is kept
+// only for up to countedLimit jobs. For unfinished jobs, a dot and the time of the count follow.
 func (c *call) countedText(plan admin.Plan, s queue.State) (string, error) {
 	if plan.Counted == nil || plan.Total() == 0 {
 		return "", nil
@@ -72,7 +79,7 @@ func (c *call) keepToCounted(plan *admin.Plan, text string) error {
 	return c.operator().Rewind(c.ctx, plan, time.UnixMilli(jobdata.ParseInt(millis)))
 }
 
-// apply carries out a plan. It sends a line after the first step, then one each second.
+// apply carries out a plan. It sends a line of progress after the first step, and then about one each second.
 func (c *call) apply(plan admin.Plan, count jobCount) error {
 	line := actionProgress{Action: plan.Action.Name}
 	var left []string

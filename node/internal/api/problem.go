@@ -14,7 +14,13 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// problem is an error as RFC 9457 describes it.
+// Every error of the API is sent as JSON in the form of RFC 9457, which calls it a "problem". (That is not the same
+// as the problems that "kelpie top" reports.) A client must be able to decide from it whether to repeat the call.
+// So each error is mapped to one of a fixed list of types, whose advice says what to do. The most important
+// distinction is between 503, after which the call can be repeated, and 504, after which it may already have taken
+// effect.
+
+// problem is the body of an error response. It is also a Go error, so that handlers can return it.
 type problem struct {
 	Type      string      `json:"type" doc:"Path of a page that explains the problem, without the base path. Programs compare it."`
 	Title     string      `json:"title"`
@@ -47,7 +53,7 @@ func (p *problem) write(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write(b) // the client may be gone
 }
 
-// problemType is a class of problems, with the text of its page.
+// problemType is a class of problems. Its title and advice also make up its page under /problems/.
 type problemType struct {
 	status              int
 	name, title, advice string
@@ -114,7 +120,8 @@ var causes = []struct {
 	}},
 }
 
-// problemOf classifies an error. writes says that the call may have changed something.
+// problemOf converts an error to a problem. writes says that the call may have changed something. A failure of
+// Redis can then become outcomeUnknown instead of unavailable.
 func problemOf(err error, writes bool) *problem {
 	if p, ok := errors.AsType[*problem](err); ok {
 		return p
@@ -153,14 +160,14 @@ func (f *faults) add(location, format string, args ...any) {
 	}
 }
 
-// check adds the fault of a value, unless rule is nil.
+// check records that a value breaks a rule. It does nothing if rule is nil.
 func (f *faults) check(in, name, value string, rule error) {
 	if rule != nil {
 		f.add(in+"."+name, "%s %.120q: %v", name, value, rule)
 	}
 }
 
-// parseField reads an optional field of the body, and adds its fault.
+// parseField parses an optional field of the body. If the value is invalid, it adds a fault to f.
 func parseField[T any](f *faults, name, value string, parse func(string) (T, error)) (v T) {
 	if value != "" {
 		var err error

@@ -20,6 +20,10 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// These routes list queues with their counts, and let an operator create, pause, limit or remove a queue. A
+// namespace can have thousands of queues, so the list comes in pages, and can put the queues in trouble first. A
+// queue that cannot be read is named in the answer, and does not make the whole list fail.
+
 const queuesPerPage = 100
 
 type queueList struct {
@@ -28,7 +32,8 @@ type queueList struct {
 	Error  string       `json:"error,omitempty" doc:"Names the queues that cannot be read."`
 }
 
-// queueChange also has a field for each of store.Settings.
+// queueChange is the body of a PATCH of a queue. The body also takes a field for each of store.Settings, which
+// parseLimits reads.
 type queueChange struct {
 	Paused *bool `json:"paused,omitempty" doc:"Nodes start no jobs of a paused queue."`
 	Create bool  `json:"create,omitempty" doc:"Create the queue if it does not exist yet."`
@@ -88,7 +93,8 @@ func (c *call) queueNames() ([]string, error) {
 	return slices.DeleteFunc(names, c.hidden), err
 }
 
-// partly turns the error of a read that skipped broken or away queues into a text.
+// partly handles the error of a read of many queues. If the read has only skipped queues that are broken or whose
+// master is away, it returns the error as a text for the answer. It returns any other error unchanged.
 func partly(err error) (string, error) {
 	if errors.Is(err, queue.ErrWrongType) || store.AwayQueues(err) != nil {
 		return err.Error(), nil
@@ -145,7 +151,8 @@ func (c *call) rankByTrouble(names []string) (map[string]int, error) {
 	return ranks, err
 }
 
-// readCounts describes queues without their memory, which takes Redis long. It skips broken ones.
+// readCounts describes queues without their memory, because Redis needs long to measure that. It skips broken
+// queues.
 func readCounts(ctx context.Context, c *queue.Client, names []string) ([]view.Queue, error) {
 	infos, err := c.Store().Describe(ctx, names...)
 	if _, err = partly(err); err != nil {
@@ -176,8 +183,8 @@ func getQueue(c *call) error {
 	return c.reply(http.StatusOK, out)
 }
 
-// parseRate reads an optional rate of the body, and adds its fault. It refuses an empty text, which
-// would remove the limit.
+// parseRate parses an optional rate in the body, and adds a fault to f if it is invalid. It refuses an empty text,
+// which would otherwise remove the limit.
 func parseRate(f *faults, name string, text *string) *queue.Rate {
 	if text == nil {
 		return nil
@@ -212,7 +219,7 @@ func changeQueue(c *call) error {
 	if err == nil {
 		l, err = parseLimits(body)
 	}
-	if err == nil { // before a resume, which starts jobs
+	if err == nil { // set the limits first, because a resume starts jobs
 		err = c.operator().ChangeLimits(c.ctx, c.queue(), l, in.Create, in.Reset)
 	}
 	switch {

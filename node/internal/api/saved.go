@@ -13,6 +13,10 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// A long job saves named values, so that a later attempt can continue where it stopped. It can also wait for a
+// signal, such as an approval. One route here lets a pull worker save a value, or read the values and signals of
+// its job. The other lets a producer send a signal.
+
 type savedRequest struct {
 	Lease  string          `json:"lease"`
 	Number int64           `json:"number,omitempty" minimum:"1" maximum:"9007199254740991" doc:"Rises with each save of the attempt. A repeat has the same number."`
@@ -79,7 +83,7 @@ func leaseSaved(c *call) error {
 	return c.replySaved(out, ack, err)
 }
 
-// sortedKeys never returns nil.
+// sortedKeys returns the sorted keys of m. The result is never nil, so that its JSON is an array.
 func sortedKeys[T any](m map[string]T) []string {
 	return append([]string{}, slices.Sorted(maps.Keys(m))...)
 }
@@ -109,7 +113,7 @@ func signalJob(c *call) error {
 		if _, hasMoved := errors.AsType[*store.MovedError](err); hasMoved {
 			p = notFound.errorf("no such job: %s was moved to another queue", out.ID)
 		}
-		p.ID = out.ID // the 404 of a node without this route has none
+		p.ID = out.ID // lets clients tell this from the 404 of an older node without this route
 		return p
 	case err != nil:
 		return err

@@ -21,6 +21,10 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// These routes manage single schedules: read, set, remove, pause, and run one now or for a missed tick. The name of
+// a schedule is global, but its jobs go to a queue. So each handler checks that the caller may use that queue, and
+// mostly treats any other schedule as missing. sync.go sets all schedules of an app at once.
+
 type scheduleList struct {
 	Schedules  []view.Schedule `json:"schedules"`
 	NotInForce []string        `json:"not_in_force,omitempty" doc:"One text for each schedule that a live node declares and that is not in this list."`
@@ -131,7 +135,8 @@ func listSchedules(c *call) error {
 	return c.reply(http.StatusOK, list)
 }
 
-// withSchedule reads the schedule of the path. One of a hidden queue does not exist.
+// withSchedule wraps a handler that needs the schedule which the path names. A schedule in a queue that the caller
+// may not use gets the same answer as a missing schedule.
 func withSchedule(serve func(*call, queue.ScheduleInfo) error) func(*call) error {
 	return func(c *call) error {
 		name := c.r.PathValue("name")
@@ -173,7 +178,8 @@ func optionValue(body []byte, name string) (value []byte) {
 	return value
 }
 
-// schedule returns the schedule of a body. in has the fields of that body that are no options.
+// schedule builds and checks the schedule that a request describes. in holds the decoded fields of the request. The
+// options of the job are not among them, and are read from the raw body.
 func (in newSchedule) schedule(name string, body []byte) (queue.Schedule, error) {
 	var all faults
 	s := queue.Schedule{Name: name, Cron: in.Cron, Zone: in.Zone, Missed: in.Missed, Overlap: in.Overlap}

@@ -16,9 +16,13 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// The bodies of the API are Go structs, whose tags give the description and the limits of each field. This file
+// derives a JSON Schema from each struct by reflection. The OpenAPI document, the page /docs and the check of
+// requests (body.go) all use these schemas, so a field has to be described only once.
+
 const refPrefix = "#/components/schemas/"
 
-// schemas has the JSON Schema of each struct. describe fills it, and requests only read it.
+// schemas holds the JSON Schema of each struct type. describe fills it once, and requests only read it.
 type schemas map[reflect.Type]*jsonschema.Schema
 
 func schemaName(t reflect.Type) string { return strings.ToUpper(t.Name()[:1]) + t.Name()[1:] }
@@ -34,7 +38,7 @@ func (all schemas) byName() map[string]*jsonschema.Schema {
 	return named
 }
 
-// of returns the schema of a value or an either, or nil for nil.
+// of returns the schema for the type of v. For an either it allows each of its types, and for nil it returns nil.
 func (all schemas) of(v any) *jsonschema.Schema {
 	switch v := v.(type) {
 	case nil:
@@ -45,8 +49,8 @@ func (all schemas) of(v any) *jsonschema.Schema {
 	return all.ofType(reflect.TypeOf(v))
 }
 
-// ofType returns a new schema. That of a struct is a reference. A list is never null, so an
-// answer must not have a nil slice.
+// ofType returns a new schema for a type. For a struct it returns a reference, and stores the real schema in all.
+// The schema of a list does not allow null, so an answer must never contain a nil slice.
 func (all schemas) ofType(t reflect.Type) *jsonschema.Schema {
 	switch t {
 	case reflect.TypeFor[time.Time](), reflect.TypeFor[view.Time]():
@@ -85,7 +89,7 @@ func (all schemas) ofType(t reflect.Type) *jsonschema.Schema {
 	return s
 }
 
-// addFields adds the fields of a struct to s. Those of an embedded pointer are optional.
+// addFields adds the fields of a struct to s. The fields of an embedded pointer are optional.
 func (all schemas) addFields(s *jsonschema.Schema, t reflect.Type, allOptional bool) {
 	for f := range t.Fields() {
 		name, options, _ := strings.Cut(f.Tag.Get("json"), ",")
@@ -108,8 +112,8 @@ func (all schemas) addFields(s *jsonschema.Schema, t reflect.Type, allOptional b
 	}
 }
 
-// withOptions is a body that has fields from a table, such as the options of a job, besides those
-// of its struct.
+// withOptions is a body that takes more fields than its struct declares. They come from a table, such as the
+// options of a job.
 type withOptions interface{ options() []input.Option }
 
 func addOptions(s *jsonschema.Schema, options []input.Option) {
@@ -123,8 +127,8 @@ func addOptions(s *jsonschema.Schema, options []input.Option) {
 	}
 }
 
-// ofField applies the tags of a field. In a list, only doc, minItems and maxItems concern the
-// list itself. bodyCheck must know each limit that is read here.
+// ofField returns the schema of a field with its tags applied. For a list, doc, minItems and maxItems apply to the
+// list, and the other tags to its elements. If you add a limit here, make bodyCheck enforce it.
 func (all schemas) ofField(f reflect.StructField) *jsonschema.Schema {
 	s := all.ofType(f.Type)
 	s.Description = cmp.Or(f.Tag.Get("doc"), s.Description)

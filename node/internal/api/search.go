@@ -15,13 +15,18 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// An operator may know only something inside a job, such as an order number, and not its queue. GET /v1/jobs
+// searches all queues for it. That can mean reading every job, so one request goes on to no further queue after a
+// second, and returns a cursor with which the caller continues. A search of payloads or metadata reveals their
+// content, so it needs the role payload.
+
 const (
-	searchTime   = time.Second // after which a list of several queues begins no further one
-	countedLimit = 5000        // jobs in jobCount.Counted; each takes 11 bytes
+	searchTime   = time.Second // after this time, a request begins no further queue
+	countedLimit = 5000        // the most jobs in jobCount.Counted; each takes 11 bytes
 )
 
-// checkSearch checks the role for the fields payload and meta, if the caller has sent them. An empty
-// one is probably a variable without a value, and must not select all jobs.
+// checkSearch checks the filters payload and meta, if the caller has sent them. They need the role payload. An
+// empty value is refused, because it probably comes from a variable that was not set, and would select all jobs.
 func (c *call) checkSearch(in string, s admin.Selection, hasPayload, hasMeta bool) error {
 	var all faults
 	switch {
@@ -47,7 +52,8 @@ func (c *call) listedStates() []queue.State {
 	return view.Map(c.list("state"), func(s string) queue.State { return queue.State(s) })
 }
 
-// listAllJobs lists the jobs of several queues. Its cursor is a queue, ~ and a cursor of JobPage.
+// listAllJobs lists the jobs of several queues. Its cursor has the form QUEUE~CURSOR, where CURSOR comes from
+// JobPage.
 func listAllJobs(c *call) error {
 	f, err := c.queryFilter()
 	if err != nil {
@@ -86,7 +92,7 @@ func listAllJobs(c *call) error {
 	return c.replyJobs(jobs, after, skipped)
 }
 
-// replyJobs answers with a page of jobs, as far as the caller may see them.
+// replyJobs answers with a page of jobs, without the fields that the caller may not see.
 func (c *call) replyJobs(jobs []queue.Record, next string, skipped error) error {
 	out := jobList{Jobs: view.Map(jobs, view.JobItemOf)}
 	for i := range out.Jobs {

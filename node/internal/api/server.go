@@ -1,13 +1,17 @@
-// Package api serves a node's HTTP: /livez (the process runs), /readyz (it takes
-// jobs: Redis answers, it is registered and not draining) and /metrics for
-// Prometheus. These need no token: bind them to loopback or to a private network.
-// Neither health check depends on gossip. /livez does not depend on Redis, so a
-// Redis outage does not make an orchestrator restart the nodes.
+// Package api is the HTTP server of a node. It serves health checks and metrics, the HTTP API
+// for programs that do not talk to Redis themselves, and the dashboard.
+//
+// /livez says that the process runs. /readyz says that the node takes jobs: Redis answers, and the
+// node is registered and not draining. /metrics is for Prometheus. These three need no token, so
+// bind the server to loopback or to a private network. Neither health check depends on gossip.
+// /livez does not depend on Redis, so that a Redis outage does not make an orchestrator restart
+// the nodes.
 //
 // With a certificate, one port serves both TLS and plain HTTP; see docs/production/access.md.
 //
-// With tokens it also serves the HTTP API under /v1/; see docs/reference/http.md. To add a call, add
-// a route. Its checks, its OpenAPI description and the tests of its failures follow from that.
+// If the node has tokens, it also serves the HTTP API under /v1/; see docs/reference/http.md. To add a
+// call, add a route (see service.go). Its checks, its OpenAPI description and the tests of its
+// failures are derived from the route.
 package api
 
 import (
@@ -31,22 +35,22 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Source provides the data of a Server.
+// Source is what a Server needs from its node: data, settings and callbacks.
 type Source struct {
 	Ready   func() error // nil, or why the node takes no jobs now
 	Metrics prometheus.Gatherer
 	TLS     *tls.Config // nil: only plain HTTP
-	Log     *log.Logger // for failed handshakes and panics; nil: that of package log
+	Log     *log.Logger // for failed handshakes and panics; nil means the standard logger
 
 	// The other fields are for the node, and may change with any release. Without a Guard the API is off.
 	Guard      *access.Guard
-	BasePath   string // of the API and the dashboard, without a slash at its end
+	BasePath   string // prefix of the API and the dashboard, without a final slash
 	Dashboard  func(web.Source) http.Handler
-	Origins    []string                      // whose pages may call the API
+	Origins    []string                      // web origins whose pages may call the API
 	Client     func() (*queue.Client, error) // returns the same client each time
 	Draining   func() bool
-	Outage     func() error // says why a change would only wait for Redis in vain; may be nil
-	Workers    pull.Service // nil: there is no node
+	Outage     func() error // if not nil, an error means that Redis is down and writes should fail at once
+	Workers    pull.Service // serves pull workers; nil if there is no node
 	APIMetrics *Metrics
 	Failed     func(route, requestID string, err error) // receives the cause of each 5xx answer
 }
@@ -57,7 +61,7 @@ type Server struct {
 	server   *http.Server
 	source   Source
 	metrics  *Metrics
-	monitor  func() (*overview.Monitor, error) // the first call makes it
+	monitor  func() (*overview.Monitor, error) // creates the Monitor on its first call
 	stopping context.Context                   // ends when the server begins to stop
 }
 
@@ -101,8 +105,8 @@ func Listen(address string, s Source) (*Server, error) {
 	return server, nil
 }
 
-// NewHandler returns the API and the dashboard without health and metrics. It works until stopping
-// ends. It is a part of dashboard.Mount, and may change with any release.
+// NewHandler returns a handler for the API and the dashboard, without health checks and metrics. It works until
+// stopping ends. It exists for dashboard.Mount, and may change with any release.
 func NewHandler(stopping context.Context, s Source) http.Handler {
 	s.APIMetrics = NewMetrics()
 	next := newServer(stopping, s).handler()
@@ -129,8 +133,8 @@ func (s *Server) newMonitor() (*overview.Monitor, error) {
 	return overview.New(s.stopping, c), nil
 }
 
-// handler serves the API and the dashboard. Their routes get paths without the base path. This
-// mux sees whole paths, so that its redirects stay below the base path.
+// handler serves the API and the dashboard. Their routes see paths without the base path. The outer mux sees whole
+// paths, so that its redirects stay below the base path.
 func (s *Server) handler() http.Handler {
 	base, mux, calls := s.source.BasePath, http.NewServeMux(), s.calls()
 	for _, pattern := range []string{"/v1/", "/docs", "/openapi.json", "/problems/"} {
@@ -140,7 +144,7 @@ func (s *Server) handler() http.Handler {
 	return web.RestoreBasePath(base, mux)
 }
 
-// calls serves the API. It answers 404 while that is off.
+// calls returns the handler of the API. It answers 404 while the API is off.
 func (s *Server) calls() http.HandlerFunc {
 	service := sync.OnceValue(func() *service { return newService(s) })
 	return func(w http.ResponseWriter, r *http.Request) {

@@ -20,29 +20,35 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/callopts"
 )
 
-// route is one call of the API. The router, the checks of a request, the OpenAPI document and
-// /docs are all made from it.
+// Every request to the API needs the same checks: who is calling, whether the token is within its rate, whether it
+// has the role and the queue, and whether the parameters are valid. A check that one handler forgot would be a
+// security hole. So each route only declares what it needs, and call.run makes these checks before the handler is
+// called. The other files of the package define the routes, by topic.
+
+// route declares one call of the API. The router, the checks of a request, the OpenAPI document and /docs are all
+// derived from it.
 type route struct {
 	pattern          string // of http.ServeMux
 	id, summary, doc string
-	roles            []access.Role   // the caller needs one of them; without these and orAll it needs no token
-	orAll            [][]access.Role // each of these sets is enough too
-	params           []param         // beside the wildcards that pathParams describes
-	body             any             // a value of the type of the request; nil: it has none
+	roles            []access.Role   // the caller needs one of them; with neither roles nor orAll, no token is needed
+	orAll            [][]access.Role // alternatively, the caller has all roles of one of these sets
+	params           []param         // in addition to the wildcards that pathParams describes
+	body             any             // a value of the request body's type; nil if there is no body
 	example          string          // of a body
 	emptyBody        string          // what an empty body stands for, if the route allows one; default {}
 	maxBody          int64           // bytes; default input.MaxLine
-	finishesLeases   bool            // an expired token may call it for the leases that it has
-	isWaiter         bool            // its calls count among the waiters of the node, and not for the rate of the token
+	finishesLeases   bool            // an expired token may still call it, for the leases that it already holds
+	isWaiter         bool            // its calls count against maxWaiters, and not against the token's rate
 	answers          answers
-	serve            func(*call) error // an error becomes a problem, so it must not follow a write
+	serve            func(*call) error // an error becomes the response, so return none after writing
 }
 
-// answers has a value of the type of each answer by its status: nil, a value for JSON, a
-// media or an either.
+// answers describes the possible answers of a route, by status. Each value is nil for no body, a value of the type
+// that is sent as JSON, a media, or an either.
 type answers map[int]any
 
-// media is a body that is not one JSON value. item is a value of the type of its lines, or nil.
+// media describes a body that is not a single JSON value. name is its media type. item is a value of the type of
+// its lines, or nil.
 type media struct {
 	name string
 	item any
@@ -88,7 +94,7 @@ type service struct {
 	polls    keyedPolls
 }
 
-// limiterKey names the tokens that share a limit of requests.
+// limiterKey identifies a rate limiter. Tokens with the same name and rate share it.
 type limiterKey struct {
 	name      string
 	perSecond int
@@ -231,7 +237,8 @@ func refuseExpired(expiry *access.ExpiredError) error {
 	return unauthorized.errorf(`%v; "kelpie token new" makes a new one`, expiry)
 }
 
-// checkNode refuses the calls of workers if there is no node, whose session would hold their jobs.
+// checkNode refuses the calls of pull workers if the API runs without a node, because only a node's session can
+// hold their jobs.
 func (c *call) checkNode() error {
 	if c.source.Workers == nil && c.route.isForWorkers() {
 		return noNode.errorf("this API is mounted in an application and leases no jobs. %s", noNode.advice)
@@ -239,8 +246,8 @@ func (c *call) checkNode() error {
 	return nil
 }
 
-// limitRate limits tokens. It leaves out the calls of workers: a refused heartbeat or result would
-// run a job twice.
+// limitRate limits the requests a second of each token. The calls of pull workers are exempt, because a refused
+// heartbeat or result would make a job run twice.
 func (c *call) limitRate() error {
 	if c.caller.Name == access.OpenName || c.caller.IsUser || c.route.isForWorkers() || c.route.isWaiter {
 		return nil
@@ -293,7 +300,8 @@ func (c *call) mayUse(queue string) error {
 // hidden reports whether the caller must not learn of a queue.
 func (c *call) hidden(queue string) bool { return !c.caller.MayUse(queue) }
 
-// session returns a session if the caller may see it. With a session one can forge a lease.
+// session returns the session id if the caller may see it, and "" otherwise. It is secret because anybody who knows
+// a session can forge a lease.
 func (c *call) session(id string) string {
 	if c.caller.Has(access.Operate) && c.caller.Has(access.Read) {
 		return id

@@ -14,6 +14,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 )
 
+// An app that defines its schedules in code sends all of them with each deploy. This route makes the stored
+// schedules of the app match that list in one step, and removes those that the code no longer contains. During a
+// rollout, old and new processes both send their lists. So each list carries a revision, and a lower revision
+// changes nothing.
+
 type appSchedules struct {
 	Revision  string          `json:"revision" doc:"Rises with each deploy, such as 42 or v1.10.0. Numbers in it compare by value."`
 	Schedules []namedSchedule `json:"schedules" maxItems:"1000" doc:"All schedules of the app."`
@@ -42,7 +47,8 @@ type scheduleSync struct {
 	InForce []timesInForce `json:"in_force,omitempty" doc:"Only in a dry run: the present times and options of the schedules in changed."`
 }
 
-// timesInForce lets a caller that may not read schedules say how its own version differs.
+// timesInForce describes the stored version of a schedule in the answer to a dry run. With it, a caller without the
+// role read can still show how its own version differs.
 type timesInForce struct {
 	Name      string `json:"name"`
 	Cron      string `json:"cron"`
@@ -115,7 +121,7 @@ func syncWarnings(s scheduler.Sync, done scheduler.Synced) []string {
 	return all
 }
 
-// readSync reads the body. The faults of a schedule have its name.
+// readSync reads and checks the body. Each fault names the schedule that it belongs to.
 func (c *call) readSync() (s scheduler.Sync, err error) {
 	body, err := c.readJSON()
 	if err != nil {

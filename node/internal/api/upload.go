@@ -10,13 +10,18 @@ import (
 	"github.com/kelpiehq/kelpie/node/internal/web"
 )
 
-const streamIdle = 5 * time.Minute // between two reads of an upload
+// A bulk enqueue or a flow can have a body of any size, which may take minutes to arrive. The server's usual
+// timeouts would cut it off, and it may not fit in memory. An upload reads such a body piece by piece, and renews
+// the timeout with each read. It ends at once when the node stops, and tells the caller what to send again.
 
-// upload reads a body that may be too large for memory.
+const streamIdle = 5 * time.Minute // the longest pause between two reads of an upload
+
+// upload is an io.Reader for a request body. Its user must renew budget, which keeps an endless line from being
+// read forever.
 type upload struct {
 	*call
 	budget  int    // bytes that may still be read
-	tooLong error  // of a read without a budget
+	tooLong error  // returned by Read when the budget is used up
 	resend  string // what the caller must send again if the node stops
 }
 
@@ -25,7 +30,8 @@ func (u *upload) interruptOnStop() (forget func()) {
 	return web.OnStop(u.stopping, func() { _ = http.NewResponseController(u.w).SetReadDeadline(time.Now()) })
 }
 
-// Read reads the body. One of known length fills p, so that its jobs share a call to Redis.
+// Read reads from the body. If the body's length is known, it waits until p is full, so that more jobs share one
+// call to Redis.
 func (u *upload) Read(p []byte) (int, error) {
 	if u.budget <= 0 {
 		return 0, u.tooLong
@@ -51,15 +57,15 @@ func (u *upload) Read(p []byte) (int, error) {
 	return n, unreadable(err)
 }
 
-// answerEarly lets the answer begin before the body has ended. It reports false if a middleware
-// prevents that: the server would then drop the rest of the body.
+// answerEarly prepares for an answer that begins before the body has ended. It returns false if a middleware
+// prevents that. The server would then drop the rest of the body at the first write.
 func (u *upload) answerEarly() bool {
 	u.w.Header().Set("Connection", "close")
 	return http.NewResponseController(u.w).EnableFullDuplex() == nil
 }
 
-// skipRest drops the rest of the body. A client that reads only after it has sent everything
-// would otherwise see a broken connection, and not the answer.
+// skipRest reads and discards the rest of the body. Otherwise a client that reads only after it has sent everything
+// would see a broken connection, and not the answer.
 func (u *upload) skipRest() {
 	if (!u.answerEarly() || u.r.ContentLength > 0 || access.IsProxied(u.r)) && u.budget > 0 {
 		u.budget = math.MaxInt
