@@ -9,15 +9,20 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
+// The page "Audit log" shows who has changed what. An entry is stored as a few fields, and auditText words it as a
+// sentence such as "retried 182 jobs in mail". The same sentence confirms an action to the user who has just made
+// it. paginate, which divides the long lists of several pages, is here too.
+
 const rowsPerPage = 100
 
-// listPage is one page of a list. Previous and Next are page numbers, or 0.
+// listPage is one page of a list. Previous and Next are page numbers, or 0 if there is no such page.
 type listPage[T any] struct {
 	Rows                          []T
 	From, To, All, Previous, Next int
 }
 
-// paginate returns the page that the request names, or the nearest one.
+// paginate returns the page of a list that the parameter page names. A number out of range gives the first or the
+// last page.
 func paginate[T any](r *request, all []T) listPage[T] {
 	n, _ := strconv.Atoi(r.value("page"))
 	last := max((len(all)+rowsPerPage-1)/rowsPerPage, 1)
@@ -42,7 +47,7 @@ var pastTense = map[string]string{
 	"signal": "sent a signal to", "skip": "skipped", "create": "created", "forget": "forgot", "limit": "changed the limits of", "drain": "drained", "run": "ran", "silence": "silenced", "unsilence": "ended the silence of",
 }
 
-// auditText describes an action without its subject: "retried 182 jobs in mail".
+// auditText describes an action, without saying who made it: "retried 182 jobs in mail".
 func auditText(a store.AuditEntry) string {
 	verb, noun, _ := strings.Cut(a.What, " ")
 	if past, ok := pastTense[verb]; ok {
@@ -71,7 +76,8 @@ func auditText(a store.AuditEntry) string {
 	return verb + " " + object
 }
 
-// finishAction ends an action that returned err. After a success it opens a page, which says what was done.
+// finishAction ends an action that returned err. After a success it redirects to address, with a notice that says
+// what was done.
 func (r *request) finishAction(err error, address string) error {
 	if err != nil {
 		return err

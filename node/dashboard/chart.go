@@ -13,7 +13,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/historystore"
 )
 
-// The box of a chart. Completed jobs are above its axis, and failed attempts are below it.
+// The overview and the page of each queue show a chart of the last hour, day or week. The server draws it as SVG,
+// so it needs no script. Completed jobs are bars above the axis, and failed attempts are bars below it. Failures
+// are usually few, so their bars are enlarged up to 8 times, and the caption says by how much.
+
+// The width of a chart, and the greatest heights of its bars above and below the axis, in SVG units.
 const chartWidth, chartAbove, chartBelow = 720.0, 122.0, 46.0
 
 // historyView is the card with the history of a queue, or of all queues.
@@ -29,7 +33,7 @@ type historyView struct {
 	Ticks           []string
 	Scale           []scaleMark
 	Height          int       // of the box
-	StuckAt         time.Time // the end of a history that no sweeper continues
+	StuckAt         time.Time // when the history ended, if no sweeper has extended it for 5 minutes
 }
 
 func (r *request) history(q *overview.Queue) historyView {
@@ -59,8 +63,9 @@ func (r *request) history(q *overview.Queue) historyView {
 	return v
 }
 
-// waitText says how long jobs have waited for their start, and for what share of them that is true. It names the
-// bound that 95 % have kept. The last bucket has no bound, so it gives the share of the jobs in that bucket instead.
+// waitText says how long jobs have waited for their start, and for what share of the jobs that is true. Normally it
+// names the bound below which 95 % of the waits lie, such as "< 5 s" and "95 %". The last bucket has no upper
+// bound. If the 95 % reach into that bucket, it returns the bucket's lower bound and the share of the jobs in it.
 func waitText(waits historystore.Waits) (wait, share string) {
 	bound, last := waits.Quantile(0.95), len(waits)-1
 	if bound == 0 {
@@ -90,7 +95,8 @@ func percent(share float64) string {
 	return strings.TrimSuffix(fmt.Sprintf("%.1f", 100*share), ".0") + " %"
 }
 
-// draw sets the drawing, which contains only numbers and times, its scale and its caption.
+// draw sets the drawing, its scale and its caption. The drawing needs no escaping, because it contains only numbers
+// and times.
 func (v *historyView) draw(s historystore.Series, step string, z zone) {
 	var most, mostFailed int64
 	for _, c := range s.Slots {
@@ -129,12 +135,13 @@ func (v *historyView) draw(s historystore.Series, step string, z zone) {
 // scaleMark is a number on the vertical axis, with its line.
 type scaleMark struct {
 	Text       string
-	Y, Percent float64 // in the box, and of its height
+	Y, Percent float64 // its position in SVG units, and as a percentage of the height
 }
 
-// setScale marks round numbers. up and down are the heights of one job above and below the axis.
+// setScale puts round numbers on the vertical axis. up and down are the heights of one job above and below the
+// horizontal axis.
 func (v *historyView) setScale(up, down float64, mostFailed int64) {
-	const room = 16 // that a number needs
+	const room = 16 // the height that a number needs
 	v.Height = 130
 	if mostFailed > 0 {
 		v.Height = 176
@@ -179,7 +186,7 @@ func shortNumber(n int64) string {
 	return number(n)
 }
 
-// sparkline returns the path of the completed jobs of a series in a box of 120 by 26.
+// sparkline returns the SVG path of a small line chart of the completed jobs, in a box of 120 by 26.
 func sparkline(s historystore.Series) string {
 	points := view.Map(slices.Collect(slices.Chunk(s.Slots, 2)), func(two []historystore.Counts) int64 { return historystore.Series{Slots: two}.Sum().Completed })
 	if len(points) < 2 || slices.Max(points) == 0 {

@@ -1,18 +1,20 @@
-// Package dashboard serves the pages that operators see; see docs/reference/dashboard.md. Each node serves
-// them at its HTTP address. [Mount] serves them and the HTTP API in the server of an application.
+// Package dashboard serves the web pages on which operators watch and repair queues, jobs and nodes; see
+// docs/reference/dashboard.md. Each node serves them at its HTTP address. [Mount] serves them, together
+// with the HTTP API, in the server of an application.
 //
-// The server renders everything. A page is a route, a function and a file in templates. The
-// script only adds comfort:
+// The server renders all pages. A page consists of a route, a function and a file in templates. The
+// pages work without JavaScript, and the script static/kelpie.js only adds comfort:
 //
-//   - After each event it fetches the page again, and updates the elements that have an id and
-//     data-live. So a page reads the snapshot of the Monitor or its cache, and never Redis itself.
-//   - It sends each POST form itself, and shows a question or an error in a dialog. Without the
-//     script they are pages.
+//   - After each server-sent event it fetches the page again, and updates the elements that have an id
+//     and data-live. An open page is thus rendered very often. So it should read the Monitor's snapshot
+//     or its cache, and not Redis itself.
+//   - It sends each POST form itself, and shows a confirmation or an error in a dialog. Without the
+//     script, these are pages of their own.
 //   - It checks the JSON of a payload while the user types. The server checks it again.
 //
-// Each POST form has {{once}}, so that it acts only once: see once.go.
+// Each POST form contains {{once}}, so that it acts only once even if it is sent twice: see once.go.
 //
-// Addresses in Go code have no base path. Templates add it with {{base}}, and so does redirect.
+// Addresses in Go code do not include the base path. Templates add it with {{base}}, and redirect adds it too.
 package dashboard
 
 import (
@@ -27,9 +29,9 @@ import (
 	"github.com/kelpiehq/kelpie/node/internal/web"
 )
 
-// Source provides the data for New.
+// Source is what New needs from its server.
 //
-// It has:
+// Its fields are:
 //
 //	Guard    *access.Guard
 //	Client   func() (*queue.Client, error)
@@ -42,9 +44,9 @@ type Source = web.Source
 
 // route is a page or an action.
 type route struct {
-	pattern string               // of http.ServeMux; the caller must be allowed to use its {queue}
-	role    access.Role          // the caller needs it, and also read; public: it needs no token
-	serve   func(*request) error // an error becomes a page, so it must not follow a write
+	pattern string               // as for http.ServeMux; the caller must be allowed to use its {queue}
+	role    access.Role          // needed in addition to read; public means that no token is needed
+	serve   func(*request) error // an error becomes an error page, so return none after writing
 }
 
 const public access.Role = ""
@@ -82,11 +84,11 @@ type dashboard struct {
 	streams atomic.Int64
 	forms   sentForms
 	logouts *logouts
-	noFlush sync.Once // logs that
+	noFlush sync.Once // logs only once that a stream cannot be flushed
 }
 
-// New returns the handler of all pages. It starts nothing. It is a part of the node, and may change
-// with any release; applications use Mount.
+// New returns the handler of all pages. It starts no goroutine. It exists for the node, and may change with any
+// release. Applications use Mount.
 func New(s Source) http.Handler {
 	d := &dashboard{source: s, forms: sentForms{mark: rand.Text()}, logouts: newLogouts(s)}
 	if s.BasePath != "" || s.Guard.IsMounted() {
@@ -97,7 +99,8 @@ func New(s Source) http.Handler {
 	return d.moveOnLoopback(d.handler(""), moved)
 }
 
-// handler serves the pages whose links begin with base. The paths of its requests lack base.
+// handler serves the pages, with links that begin with base. The paths of its requests must already be stripped of
+// base.
 func (d *dashboard) handler(base string) http.Handler {
 	mux, routes := http.NewServeMux(), allRoutes()
 	if !d.source.Guard.IsMounted() {

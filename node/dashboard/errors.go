@@ -11,7 +11,11 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// failure is an error with the status and the text of its page.
+// A handler of the dashboard just returns its error, and the functions here turn it into a page. They choose the
+// HTTP status and the title by the cause, so that a user can tell a wrong input from an outage of Redis. Errors of
+// the server are also passed on to the log.
+
+// failure is an error that carries the HTTP status and the text of its error page.
 type failure struct {
 	status int
 	text   string
@@ -53,7 +57,7 @@ func classify(err error) (status int, title string) {
 	return status, "The request failed"
 }
 
-// reworded is an error with another text.
+// reworded gives an error another text, while errors.Is still finds the cause.
 type reworded struct {
 	cause error
 	text  string
@@ -62,7 +66,8 @@ type reworded struct {
 func (e reworded) Error() string { return e.text }
 func (e reworded) Unwrap() error { return e.cause }
 
-// withoutContext drops the operation, the queue and the job from the text of an error, for a page that shows them.
+// withoutContext removes the operation, the queue and the job from the text of an error, for a page that already
+// shows them.
 func withoutContext(err error) error {
 	text := err.Error()
 	if op, ok := errors.AsType[*jobdata.OpError](err); ok && op.Error() == text {
@@ -71,7 +76,8 @@ func withoutContext(err error) error {
 	return reworded{err, strings.TrimPrefix(text, queue.ErrWrongState.Error()+": ")}
 }
 
-// explain returns what a page says about an error. It logs the errors of the server.
+// explain returns what a page says about an error, and logs the error if it is the server's. If a job has moved to
+// a queue that the caller may not use, that queue is not named.
 func (r *request) explain(err error) (status int, title, text string) {
 	if moved, ok := errors.AsType[*store.MovedError](err); ok && !r.caller.MayUse(moved.Queue) {
 		err = &store.MovedError{}

@@ -9,6 +9,13 @@ import (
 	"github.com/kelpiehq/kelpie/internal/features/flows"
 )
 
+// The page of a flow draws its steps as boxes, with arrows from each step to the steps that wait for it. The server
+// computes this layout, and flow.html prints it as SVG.
+//
+// Each step goes into the column after the last step that it waits for. The columns are filled from left to right.
+// A line that skips a column gets a slot of its own in that column, so that it never crosses a box. If six or more
+// lines leave or reach one box, that box is a hub, and its lines share one vertical trunk.
+
 // The sizes of a flow's graph, in pixels. flow.html places the texts of a box.
 const (
 	boxWidth    = 184
@@ -17,7 +24,7 @@ const (
 	columnGap   = 52
 	rowGap      = 18
 	graphMargin = 20
-	lineOffset  = boxHeight / 2 // of lines, from the top of a box
+	lineOffset  = boxHeight / 2 // the distance from the top of a box to its lines
 	labelLength = 20            // characters
 )
 
@@ -26,25 +33,25 @@ const (
 type graph struct {
 	Width, Height int
 	Boxes         []*stepBox // in the order of the steps
-	Lines, Dashed string     // SVG paths: after and adds_to
+	Lines, Dashed string     // SVG paths: solid for after, dashed for adds_to
 	Arrows        string
 }
 
-// IsLarge reports whether a screen shows only a small part of it.
+// IsLarge reports whether the graph is so large that a screen shows only a small part of it.
 func (g graph) IsLarge() bool { return g.Width > 2000 || g.Height > 1000 }
 
 type stepBox struct {
 	flows.StepInfo
 	X, Y, Height int
 	column, last int // last is the column of the last step that waits for it
-	followers    int // steps that wait for it
-	exit         int // y of its line at the end of the column that was placed last
+	followers    int // how many steps wait for it
+	exit         int // the y at which its line leaves the column that was placed last
 
 	Edges string // SVG path: the lines to it and from it
 	trail string // the part of its line that passes through the columns placed so far
 }
 
-// Label is the name, without its middle if it is long.
+// Label returns the step's name, with its middle left out if it is long.
 func (b *stepBox) Label() string {
 	if len(b.Name) <= labelLength { // names are ASCII
 		return b.Name
@@ -55,7 +62,8 @@ func (b *stepBox) Label() string {
 // HasCounts reports whether the step can have several jobs.
 func (b *stepBox) HasCounts() bool { return b.Batch || slices.Contains(b.AddsTo, b.Name) }
 
-// Percent is the share of n jobs in the bar. A single job stays visible.
+// Percent returns the share of n jobs in the step's progress bar. It is at least 3 for any n above 0, so that a
+// single job stays visible.
 func (b *stepBox) Percent(n int) int {
 	if n <= 0 {
 		return 0
@@ -67,10 +75,10 @@ func (b *stepBox) Percent(n int) int {
 type slot struct {
 	box       *stepBox
 	passes    bool
-	top, mean int // of the lines that arrive
+	top, mean int // the smallest and the average y of the lines that arrive
 }
 
-// graphOf puts each step into the column behind the last step that it waits for.
+// graphOf lays out the steps of a flow. Each step must come after the steps that it waits for.
 func graphOf(steps []flows.StepInfo) (g graph) {
 	byName, columns := map[string]*stepBox{}, 0
 	for _, s := range steps {
@@ -138,22 +146,22 @@ func slotsOf(boxes []*stepBox, byName map[string]*stepBox, column int) (slots []
 // drawing collects the paths of a graph.
 type drawing struct {
 	lines, dashed, arrows strings.Builder
-	hubs                  []*stepBox // with a trunk in the gap before the current column
+	hubs                  []*stepBox // the hubs whose trunks are in the gap before the current column
 }
 
 const (
 	arrowLength = 7
-	edgeBytes   = 4 << 10 // of Edges, from which it gets only the ends of long lines
-	hubLines    = 6       // from so many, the lines of a box share a trunk; as curves they would fill the gap
+	edgeBytes   = 4 << 10 // once Edges is this long, it gets only the last part of further long lines
+	hubLines    = 6       // with this many lines a box is a hub; as curves they would fill the gap
 )
 
-// curve crosses the gap before the column at x.
+// curve draws a line across the gap before the column at x, from the height from to the height to.
 func curve(path *strings.Builder, x, from, to int) {
 	const width = columnGap - arrowLength
 	fmt.Fprintf(path, "M%d %dc%d 0 %d %d %d %d", x-columnGap, from, width/2, width/2, to-from, width, to-from)
 }
 
-// branch is curve along the upright trunk of a hub.
+// branch is like curve, but leads the line along the vertical trunk of a hub.
 func (d *drawing) branch(path *strings.Builder, hub *stepBox, x, from, to int) {
 	if !slices.Contains(d.hubs, hub) {
 		d.hubs = append(d.hubs, hub)

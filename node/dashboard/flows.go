@@ -20,11 +20,15 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// Three pages show flows: the list of all flows, one flow with its graph, and the jobs of one step. Their buttons
+// retry, skip, cancel or remove, each after a confirmation. The pages update themselves, so they read flows through
+// the Monitor's cache. An action reads its flow directly from Redis.
+
 const (
 	flowsPerPage  = 50
-	failedSteps   = 5  // whose failed jobs the page of a flow shows
-	failedJobs    = 5  // of each
-	searchedPages = 20 // of cancelled jobs, among which a page looks for failed jobs
+	failedSteps   = 5  // the page of a flow shows failed jobs for this many steps
+	failedJobs    = 5  // and this many jobs for each of those steps
+	searchedPages = 20 // how many pages of cancelled jobs are searched for failed jobs
 )
 
 var (
@@ -78,7 +82,7 @@ func (s flowSummary) CanRetry() bool {
 	return s.Failed > 0 && allowsRetry && !s.Cancelling
 }
 
-// Current returns the first step that has failed or runs, or nil.
+// Current returns the first failed step, or else the first running step, or nil.
 func (s flowSummary) Current() *flows.StepInfo {
 	if len(s.ByState) == 0 || s.ByState[0].State != flows.Failed && s.ByState[0].State != flows.Running {
 		return nil
@@ -89,15 +93,15 @@ func (s flowSummary) Current() *flows.StepInfo {
 // flowList is one page of flows.
 type flowList struct {
 	flows []*flows.Flow
-	next  string // STATE~BEFORE, or "" at the end
+	next  string // the cursor of the next page, STATE~BEFORE, or "" at the end
 
 	counts map[flows.State]int64 // for the tabs
 }
 
-// failing stands, in a list of states, for the running flows that have a failed job.
+// failing is not a real state. In a list of states it stands for the running flows that have a failed job.
 const failing flows.State = "failing"
 
-// listFlows reads one page, state by state. before applies to the first state.
+// listFlows reads one page of flows, state by state. before is the position at which the first state continues.
 func listFlows(ctx context.Context, c *queue.Client, states []flows.State, before int64) (l flowList, _ error) {
 	totals, err := flows.Survey(ctx, c.Store())
 	if err != nil {
@@ -149,7 +153,7 @@ func flowsPage(r *request) (err error) {
 			return err
 		}
 	}
-	if r.snapshot().Flows.Counts == nil { // they may include flows that the caller may not see
+	if r.snapshot().Flows.Counts == nil { // the counts may include flows that the caller may not see
 		l.counts = nil
 	}
 	var rows []flowSummary
@@ -170,7 +174,8 @@ func flowsPage(r *request) (err error) {
 
 func (r *request) mayUseFlow(f *flows.Flow) bool { return overview.MayUseFlow(r.caller, f.Queues()) }
 
-// flow reads a flow. For a page, its methods use the client of the cache. One with a hidden queue does not exist.
+// flow reads a flow. For a GET it comes from the cache, and the flow's methods then use the cache's client. A flow
+// with a queue that the caller may not use is reported as missing.
 func (r *request) flow(id string) (f *flows.Flow, err error) {
 	read := func(ctx context.Context, c *queue.Client) (*flows.Flow, error) { return flows.Get(ctx, c, id) }
 	if r.Method == http.MethodPost {
@@ -227,7 +232,7 @@ func flowPage(r *request, f *flows.Flow) (err error) {
 	sum := summaryOf(f)
 	steps := where(sum.Steps, func(s flows.StepInfo) bool { return s.Failed > 0 })
 	var failed []stepJobs
-	if sum.Failed > 0 { // an entry of its own, so that it does not slow the updates of the graph
+	if sum.Failed > 0 { // cached separately, so that this read does not slow the updates of the graph
 		failed, err = overview.Cached(r.ctx, r.monitor, fmt.Sprint(flowURL(f.ID), " ", len(steps)), func(ctx context.Context, _ *queue.Client) (all []stepJobs, _ error) {
 			for _, s := range firstOf(steps, failedSteps) {
 				page, err := readStepJobs(ctx, f, s, true, 0, failedJobs)

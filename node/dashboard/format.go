@@ -20,7 +20,11 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// functions are those that templates may call.
+// All pages should write numbers, durations, times and links in the same way, so the templates call these functions
+// instead of formatting values themselves. Times are shown in the browser's time zone. Text from jobs goes through
+// visible, because it can contain characters that would hide or reorder other text.
+
+// functions returns the functions that templates may call.
 func functions(z zone, base string) template.FuncMap {
 	return template.FuncMap{
 		"number": number, "plural": plural, "duration": duration, "size": size, "text": visible, "line": view.Visible, "sentence": sentence, "join": strings.Join,
@@ -43,7 +47,7 @@ func number(n any) string {
 	return s
 }
 
-// plural returns "1 job" or "1,012 jobs". A second form replaces the one with s.
+// plural returns "1 job" or "1,012 jobs". many gives the plural form if that is not one plus "s".
 func plural(n any, one string, many ...string) string {
 	if s := number(n); s != "1" {
 		return s + " " + append(many, one+"s")[0]
@@ -116,7 +120,8 @@ func some(names []string) string {
 	return fmt.Sprint(strings.Join(names[:4], ", "), " and ", len(names)-4, " more")
 }
 
-// link sets parameters of an address from pairs of name and value. An empty value removes one.
+// link returns an address with some query parameters set. pairs alternates names and values. An empty value removes
+// its parameter.
 func link(address string, pairs ...any) string {
 	path, raw, _ := strings.Cut(address, "?")
 	query, _ := url.ParseQuery(raw) // it keeps the valid parameters
@@ -137,7 +142,8 @@ func flowURL(id string) string { return "/flows/" + pathPart(id) }
 
 func stepURL(flow, step string) string { return flowURL(flow) + "/steps/" + url.PathEscape(step) }
 
-// pathPart adds a space, which no id has, to the ids that browsers or routers drop from a path.
+// pathPart escapes an id for use in a path. Browsers or routers would drop the ids ".", ".." and "/", so these get
+// a trailing space. No real id contains a space, so the handlers can trim it.
 func pathPart(id string) string {
 	if id == "." || id == ".." || id == "/" {
 		id += " "
@@ -145,7 +151,7 @@ func pathPart(id string) string {
 	return url.PathEscape(id)
 }
 
-// look returns the state of a job whose icon and colour a state of a flow, a step or its job has.
+// look returns the job state whose icon and colour are used for a state of a flow, of a step, or of a step's job.
 func look(s flows.State) queue.State {
 	return cmp.Or(looks[s], queue.Waiting)
 }
@@ -154,12 +160,12 @@ var looks = map[flows.State]queue.State{
 	flows.Running: queue.Active, flows.Completed: queue.Completed, flows.Failed: queue.Dead, flows.Cancelled: queue.Cancelled, flows.Skipped: queue.Cancelled,
 }
 
-// icon returns a symbol of icons.part.html. Each state of a job has one.
+// icon returns the HTML for a symbol of icons.part.html. There is a symbol for each state of a job.
 func icon(name any) template.HTML {
 	return template.HTML(`<svg class="icon" aria-hidden="true"><use href="#i-` + template.HTMLEscaper(name) + `"/></svg>`)
 }
 
-// stateBadge shows a state by shape, colour and word. A text replaces the word.
+// stateBadge shows a state by shape, colour and name. If text is given, it replaces the name.
 func stateBadge(state any, text ...any) template.HTML {
 	return template.HTML(fmt.Sprintf(`<span class="state %s">%s%s</span>`, template.HTMLEscaper(state), icon(state), template.HTMLEscaper(append(text, state)[0])))
 }

@@ -19,13 +19,18 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// maxError is how many bytes of a page an error takes.
+// The page of a job tells an operator what has happened to it, and what can be done next. It shows the payload, the
+// result, the output and each failed attempt, says what the job waits for, and draws a timeline of its waits and
+// attempts. The page updates itself, so it must also cope with a job that ends and is deleted while the user is
+// reading it.
+
+// maxError is the most bytes of HTML that one error may take on a page.
 const maxError = 8 << 10
 
 type jobView struct {
 	jobRow
 	Gone            bool
-	MovedTo         string // the queue of a job that is gone, if the caller may use it
+	MovedTo         string // where a job that is gone has moved to, if the caller may use that queue
 	NeedsEdit       bool   // it cannot run as it is
 	HasExpired      bool   // it is dead, and too old for a retry
 	KeepsOutput     bool   // see jobPage
@@ -33,19 +38,19 @@ type jobView struct {
 	HeldBack        string
 	Wait            stuck.Wait
 	nodes           []queue.NodeInfo
-	starts          map[int64]time.Time // of the failed attempts
+	starts          map[int64]time.Time // the starts of the failed attempts, by their ends in ms
 	retries         []bool              // see jobdata.AttemptHistory.Retries
 	Input, Output   content
-	Written         string              // its output
-	Of              *queue.ScheduleInfo // that has started it, if that still exists
-	Repeat          *queue.ScheduleRun  // a later run for the tick of a dead run
+	Written         string              // the text that the job has written as its output
+	Of              *queue.ScheduleInfo // the schedule that started the job, if it still exists
+	Repeat          *queue.ScheduleRun  // for a dead run of a schedule: a later run for the same tick
 	Values, Signals content
 	Timeline        []phase
 	Start, End      time.Time // of the timeline
 	Deadline        time.Time // of the current attempt
 }
 
-// jobOfPath drops the space that pathPart adds to some ids.
+// jobOfPath returns the queue and the id in the path, without the space that pathPart adds to some ids.
 func (r *request) jobOfPath() (name, id string) {
 	return r.PathValue("queue"), strings.TrimSpace(r.PathValue("id"))
 }
@@ -112,8 +117,8 @@ func jobPage(r *request) error {
 	return r.renderStatus(status, "job", strings.TrimSpace(v.Kind+" "+id), &v)
 }
 
-// readPast adds what Redis has about the past attempts of the job, beyond its record. After an error the page
-// is only less exact.
+// readPast adds what Redis stores about the job's past attempts outside its record. It ignores errors, which only
+// make the page less exact.
 func (v *jobView) readPast(ctx context.Context, c *queue.Client) {
 	read := func(key string) string { return c.Store().Redis.HGet(ctx, c.Store().Keys.Of(v.Queue, key), v.ID).Val() }
 	if len(v.Errors) > 0 {
@@ -158,13 +163,16 @@ func scheduleOf(s *overview.Snapshot, j *queue.Record) *queue.ScheduleInfo {
 // ShowsOutput reports whether a caller with or without the role payload may see the output.
 func (v *jobView) ShowsOutput(hasPayload bool) bool { return view.MaySeeOutput(v.Queue, hasPayload) }
 
-// RunsAgain reports whether the job is an ended run of a schedule, so that "Run again" starts one for its tick.
+// RunsAgain reports whether the job is an ended run of a schedule. The page then offers "Run again", which starts a
+// new run for the same tick.
 func (v *jobView) RunsAgain() bool { return v.Of != nil && !v.FinishedAt.IsZero() }
 
-// RetryOverlaps reports whether a retry could run beside another job of its schedule, against the policy.
+// RetryOverlaps reports whether a retry could run beside another job of the same schedule, although the schedule's
+// overlap policy forbids that.
 func (v *jobView) RetryOverlaps() bool { return v.Of != nil && retryOverlaps(*v.Of) }
 
-// needsEdit reports whether a job has a kind that nobody runs, or has died of its payload.
+// needsEdit reports whether a job cannot run without an edit: no node handles its kind, or it has died of an
+// invalid payload.
 func needsEdit(s *overview.Snapshot, j *queue.Record) bool {
 	if j.State == queue.Dead {
 		return len(j.Errors) > 0 && view.IsBadPayload(j.Errors[0].Error) && j.Flow == ""
@@ -175,7 +183,8 @@ func needsEdit(s *overview.Snapshot, j *queue.Record) bool {
 // LogParts returns the log by attempts.
 func (v *jobView) LogParts() []view.LogPart { return view.LogParts(v.Record) }
 
-// ExplainsWait reports whether Wait says more than the status, which has the due time.
+// ExplainsWait reports whether Wait is worth showing. It is not if the job only waits for its due time, which the
+// status already shows.
 func (v *jobView) ExplainsWait() bool {
 	return v.Wait.Cause != "" && (v.Wait.Cause != stuck.Time || v.Wait.Stuck)
 }
@@ -195,13 +204,14 @@ func (v *jobView) LastError() *queue.Failure {
 type failureRow struct {
 	queue.Failure
 	Line   string // the most telling line of the error
-	Folded bool   // the row has the other lines too
+	Folded bool   // the row can be unfolded to show the whole error
 
 	IsSameAsAbove bool // the next attempt had the same error
 	WasRetried    bool // the job has died of this error, and was retried
 }
 
-// Failures returns the failed attempts, so that the page has each stack trace once.
+// Failures returns the rows for the failed attempts. A stack trace that occurs several times is shown only once on
+// the page.
 func (v *jobView) Failures() (rows []failureRow) {
 	for i, f := range v.Errors {
 		row := failureRow{Failure: f, Line: view.AfterReason(f.Reason, queue.ErrorLine(f.Error))}
@@ -216,7 +226,8 @@ func (v *jobView) Failures() (rows []failureRow) {
 	return rows
 }
 
-// wasRetried reports whether a job was retried after its failure i. retries was read after the job, so its length can differ.
+// wasRetried reports whether a job was retried after its failure i. retries was read later than the job, so its
+// length can differ from the number of failures.
 func wasRetried(retries []bool, i int) bool { return i < len(retries) && retries[i] }
 
 // Crashed says what a dead job has probably crashed, or "".
@@ -233,7 +244,8 @@ func (v *jobView) SignalCommand() string { return view.SignalCommand(v.Queue, v.
 // HasSaved reports whether a retry from the start would delete something.
 func (v *jobView) HasSaved() bool { return v.Values.Size+v.Signals.Size+len(v.Saved.Waits) > 0 }
 
-// download sends the exact bytes of a payload or result as a file, which a browser never interprets.
+// download returns a handler that sends the exact bytes of a part of a job, such as its payload. They are sent as a
+// file, so that a browser never interprets them.
 func download(what string, bytesOf func(queue.Record) []byte) func(*request) error {
 	return func(r *request) error {
 		name, id := r.jobOfPath()
@@ -261,13 +273,14 @@ type phase struct {
 // shortWait is the shortest wait before a failed attempt that gets a phase of its own.
 const shortWait = 50 * time.Millisecond
 
-// HidesWaits reports whether the start of a past attempt is not known.
+// HidesWaits reports whether the start of a past attempt is unknown, so that the timeline cannot show the wait
+// before that attempt.
 func (v *jobView) HidesWaits() bool {
 	return len(v.starts) < len(v.Errors) || v.State == queue.Completed && v.LastNode == ""
 }
 
-// timeline divides the life of a job. starts has the starts of failed attempts, by their ends (ms).
-// Without a start, the phase of an attempt includes the wait before it.
+// timeline divides the life of a job into phases. starts maps the end of each failed attempt, in ms, to its start.
+// If a start is unknown, the phase of that attempt includes the wait before it.
 func timeline(j *queue.Record, starts map[int64]time.Time, retries []bool, now time.Time) (all []phase) {
 	if j.EnqueuedAt.IsZero() {
 		return nil
@@ -329,8 +342,8 @@ func timeline(j *queue.Record, starts map[int64]time.Time, retries []bool, now t
 	return all
 }
 
-// layOutPhases gives each phase room for its label, and shares the rest by length. So a long wait
-// cannot hide a short attempt.
+// layOutPhases gives each phase a minimum width for its label, and divides the remaining width by duration. That
+// way a long wait cannot hide a short attempt.
 func layOutPhases(all []phase) {
 	const gap = 0.3
 	n, total, x := float64(len(all)), 0.0, 0.0

@@ -24,20 +24,29 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// jobAction changes jobs that match the filter of the request: with the field all, each of
-// them, and otherwise those in the fields job (QUEUE/ID).
+// An operator selects jobs in a list, or all jobs that match its filter, and presses a button such as Retry or
+// Remove. The first POST counts the jobs, and answers with a question such as "Remove 182 jobs?". The confirmation
+// is a second POST to the same address. The server remembers nothing in between, so the question's hidden fields
+// carry the count, the counted jobs and the time. With them, the action leaves alone the jobs that arrived while
+// the operator was deciding.
+//
+// joboptions.go defines the individual actions.
+
+// jobAction is an action on jobs that match the filter of the request. If the form has the field all, it changes
+// all matching jobs. Otherwise it changes the jobs named in the fields job, each as QUEUE/ID.
 type jobAction struct {
 	admin.JobAction
 	path              string
 	verb, after, past string // "Run", " now", "Rescheduled"
-	effect, rule      string
-	harms             bool // it cannot be undone
+	effect, rule      string // sentences for the user: what it does, and to which jobs it applies
+	harms             bool   // it cannot be undone
 
-	// An action with options offers them in its question, and reads them from the answer.
+	// For an action with options, offer adds their fields to the question, and read takes their values from the
+	// confirmation.
 	offer func(r *request, q *question, jobs int)
 	read  func(*request) (_ admin.JobAction, sequel string, _ error)
 
-	sequel string // sentences behind a space, which tell the user what the options have done
+	sequel string // sentences, after a space, that tell the user what the options have done
 }
 
 func (a jobAction) role() access.Role {
@@ -47,7 +56,8 @@ func (a jobAction) role() access.Role {
 	return access.Operate
 }
 
-// serve counts the jobs for the question, and again for its answer.
+// serve handles both requests of an action. It counts the jobs each time, and then either asks for confirmation or
+// carries out the action.
 func (a jobAction) serve(r *request) error {
 	f, err := r.selection()
 	if err == nil && a.Name == store.ActionEdit {
@@ -81,7 +91,8 @@ func (a jobAction) serve(r *request) error {
 		return err
 	case plan.Total() == 0:
 		return cmp.Or(wrongOption, fail(http.StatusConflict, "No job matches now, so nothing was changed. %s%s", a.rule, note))
-	case a.Name == store.ActionRetry && plan.Total() == 1 && warning == "" && wrongOption == nil && !r.fromStart(): // it destroys nothing
+	// retrying one job destroys nothing, so do not ask
+	case a.Name == store.ActionRetry && plan.Total() == 1 && warning == "" && wrongOption == nil && !r.fromStart():
 	case asks:
 		q := a.question(r, plan, f.words(r.snapshot(), true), warning)
 		now, err := r.operator().CountedAt(r.ctx, plan)
@@ -107,7 +118,7 @@ func (a jobAction) serve(r *request) error {
 	return a.apply(r, plan, total, skipped)
 }
 
-// leftOutNote returns a sentence about the queues that an action cannot reach, behind a space.
+// leftOutNote returns a sentence, with a leading space, that names the queues which an action cannot reach.
 func leftOutNote(skipped []string) string {
 	if len(skipped) == 0 {
 		return ""
@@ -115,7 +126,8 @@ func leftOutNote(skipped []string) string {
 	return " Some jobs may be left out: " + store.AwayText(skipped) + "."
 }
 
-// withOptions returns the action with the options of the request, or without any if one is wrong.
+// withOptions returns the action with the options of the request. If an option is invalid, it returns the action
+// without options, and the error.
 func (a jobAction) withOptions(r *request) (jobAction, error) {
 	if a.read == nil {
 		return a, nil
@@ -127,11 +139,12 @@ func (a jobAction) withOptions(r *request) (jobAction, error) {
 	return a, err
 }
 
-// jobsInForm is how many jobs the form of a question can name. Each takes 11 bytes.
+// jobsInForm is how many jobs the hidden field of a question can identify. Each job takes 11 bytes.
 const jobsInForm = 5000
 
-// keepToAnswer limits a plan to the jobs that the user has confirmed, and returns their number. Of more than
-// jobsInForm it knows only the number, and the time of the question. limit is the field "At most", or nil.
+// keepToAnswer limits a plan to the jobs that the user has confirmed, and returns their number. If there were more
+// than jobsInForm, it can only limit the plan by their number and by the time of the question. limit is the value
+// of the field "At most", or nil.
 func (r *request) keepToAnswer(plan *admin.Plan, limit *int) (total int, err error) {
 	plan.KeepTo(r.value("counted"))
 	total = cmp.Or(int(max(jobdata.ParseInt(r.value("expect")), 0)), int(plan.Total()))
@@ -146,8 +159,9 @@ func (r *request) keepToAnswer(plan *admin.Plan, limit *int) (total int, err err
 	return total, err
 }
 
-// selectedIDs returns ids by queue. nil stands for all jobs of a queue. Of all queues it skips
-// those whose master is away, or was away at the question.
+// selectedIDs returns the ids of the selected jobs, by queue. A nil list stands for all jobs of that queue. When
+// all matching jobs are selected, it skips the queues whose master is away now or was away at the time of the
+// question.
 func (r *request) selectedIDs(f selection) (ids map[string][]string, skipped []string, err error) {
 	ids = map[string][]string{}
 	if !r.selectsAll() {
@@ -224,8 +238,8 @@ func (a jobAction) question(r *request, plan admin.Plan, filter, warning string)
 	return q
 }
 
-// apply carries out a plan. It goes on if the browser leaves. total is the number of jobs that the user expects, and
-// skipped are the queues that the plan leaves out.
+// apply carries out a plan, and continues even if the browser disconnects. total is the number of jobs that the
+// user expects, and skipped are the queues that the plan leaves out.
 func (a jobAction) apply(r *request, plan admin.Plan, total int, skipped []string) error {
 	var failure error
 	var refused refusals
@@ -292,7 +306,7 @@ func (all *refusals) add(failed []queue.Result) {
 	}
 }
 
-// err names the first causes, or is nil.
+// err returns an error that names the first four causes, or nil if no job was refused.
 func (all refusals) err() error {
 	if len(all) == 0 {
 		return nil
@@ -306,7 +320,8 @@ func (all refusals) err() error {
 	return reworded{all[0].cause, strings.Join(texts, ", and ")}
 }
 
-// leftNote names the first of the jobs that an action had to leave.
+// leftNote returns a sentence about the jobs that an action has left out because their state has changed. It names
+// the first few.
 func leftNote(ids []string) string {
 	const most = 5 // the message travels in a cookie
 	if len(ids) == 0 {

@@ -18,7 +18,12 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// One form edits a job, copies it, or enqueues a test job. This file shows it, and jobsubmit.go has its actions.
+// One form serves three purposes: to edit a job, to copy it, and to enqueue a test job. This file shows the form,
+// and jobsubmit.go handles its buttons.
+//
+// The user may type for minutes, while the job runs, changes or is removed. So the form remembers the version of
+// the job that it began with. If a submit is refused, the form appears again with everything that the user has
+// typed.
 
 // The addresses of the form.
 const (
@@ -35,7 +40,8 @@ func jobFormRoutes() []route {
 	}
 }
 
-// MayEdit reports whether the caller may edit jobs. An edit shows a payload, and can make a job do anything.
+// MayEdit reports whether the caller may edit jobs. That needs the roles operate and payload, because an edit shows
+// a payload and can make a job do anything.
 func (f frame) MayEdit() bool { return f.r.needToEdit() == nil }
 
 // MayEnqueue reports whether the caller may enqueue a test job. A copy also needs the role payload.
@@ -50,19 +56,19 @@ func (r *request) needToEnqueue() error {
 	return fail(http.StatusForbidden, "%s", sentence(r.caller.Label()+" needs the role enqueue, or the roles operate and payload"))
 }
 
-// jobForm is the state of the form. Its hidden fields carry all of it, so an error loses nothing,
-// also when the job cannot be read again.
+// jobForm is the state of the form. The page carries it in its fields, so that no input is lost after an error,
+// even if the job cannot be read again.
 type jobForm struct {
 	Home, ID   string      // the queue and the id of the stored job
 	State      queue.State // "" for a test job, and if the stored job is gone
 	Version    string      // see admin.Version
-	Once       string      // random; it stays after an error, so that a repeat has the same request.idempotencyKey
+	Once       string      // random; kept after an error, so that a repeat gets the same idempotency key
 	Typed, Old jobValues
 	Payload    payloadField
 
 	Error         string
 	Wrong         string // the name of the field that Error is about, or ""
-	NotJSON       bool   // the form offers to store broken JSON all the same; never in place of JSON
+	NotJSON       bool   // the form offers to store invalid JSON anyway; never in place of valid JSON
 	Job           jobFacts
 	Buttons       []formButton // the first is the main one
 	Queues, Kinds []string     // suggestions
@@ -77,10 +83,10 @@ type jobFacts struct {
 	Forgotten          bool    // its payload is deleted
 	IsOfFlow           bool    // so an edit can change only its priority
 	HasExpired         bool    // it is dead, and too old for a retry
-	Payload            content // only if the textarea does not have it
+	Payload            content // set only if the textarea does not show the stored payload
 }
 
-// formButton is a value of the field do.
+// formButton is a submit button. Do is the value that it sends in the field do.
 type formButton struct{ Do, Label string }
 
 func storedJobForm(r *request) error {
@@ -119,7 +125,8 @@ func (r *request) sentJobForm() jobForm {
 	return f
 }
 
-// startFrom makes the form one for this version of a job. It keeps the values that the user has changed.
+// startFrom bases the form on this version of a job. Fields that the user has changed keep their values, and the
+// others get the job's values.
 func (f *jobForm) startFrom(j queue.Record) {
 	pick := func(typed, old, stored string) string {
 		if typed != old {
@@ -136,7 +143,7 @@ func (f *jobForm) startFrom(j queue.Record) {
 	f.Old, f.Version = stored, admin.Version(j)
 	field := payloadFieldOf(j.Payload)
 	if f.Payload.hasChanged() {
-		if field.Digest != f.Payload.Digest { // both have changed it
+		if field.Digest != f.Payload.Digest { // somebody else has changed the payload too, so show both
 			f.Job.Payload = contentOf(j.Payload)
 		}
 		field.Text = f.Payload.Text
@@ -166,7 +173,7 @@ func (r *request) refuseJobForm(f jobForm, err error) error {
 	switch {
 	case f.ID == "" || status >= http.StatusInternalServerError:
 	case errors.Is(err, queue.ErrNoJob):
-		if _, hasMoved := errors.AsType[*store.MovedError](err); hasMoved { // a new job would double it
+		if _, hasMoved := errors.AsType[*store.MovedError](err); hasMoved { // a new job would be a duplicate
 			f.Error += " Nothing was saved."
 			break
 		}
@@ -215,7 +222,8 @@ func (r *request) showJobForm(status int, f jobForm) error {
 	default:
 		f.Buttons = []formButton{{"save", "Save"}, copyButton}
 	}
-	// The fields of a flow's job are locked, so its copy has a form of its own. A crontab's host refuses a copy.
+	// The edit form of a flow's job locks most fields, so a copy of such a job is made in a separate form. And the
+	// host of a crontab entry would refuse a copy.
 	if f.OnlyPriority() || cronqueue.Is(f.Home) {
 		f.Buttons = slices.Concat(f.Buttons[:1], where(f.Buttons[1:], func(b formButton) bool { return b != copyButton }))
 	}

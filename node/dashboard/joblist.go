@@ -18,10 +18,15 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// The page "Jobs" can list the jobs of all queues and states, but Redis keeps a separate list for each queue and
+// state. This file assembles one page of 50 jobs from those lists, state by state and queue by queue. A cursor says
+// where the next page continues. A filter may have to read very many jobs, so a page ends after 3 s with the jobs
+// found so far.
+
 const (
 	jobsPerPage  = 50
-	mergedQueues = 25              // whose active or ended jobs are sorted together
-	searchTime   = 3 * time.Second // after which a page ends with the jobs that it has
+	mergedQueues = 25              // the active or ended jobs of this many queues are sorted together
+	searchTime   = 3 * time.Second // after this time, a page ends with the jobs that it has
 )
 
 // listedStates is the order of the list.
@@ -29,7 +34,7 @@ var listedStates = []queue.State{queue.Active, queue.Waiting, queue.Delayed, que
 
 // jobCursor is the start of a page.
 type jobCursor struct {
-	state int // index of listedStates
+	state int // an index into listedStates
 	queue string
 	after string // a cursor of JobPage or newestEnded, or the startOrder of an active job
 }
@@ -52,10 +57,11 @@ type jobList struct {
 	readAt time.Time
 
 	stopping map[jobdata.JobRef]bool   // active jobs that were cancelled
-	matches  map[jobdata.JobRef]*match // of a search in the payloads
+	matches  map[jobdata.JobRef]*match // what a search has found in the payloads
 }
 
-// merges reports whether the jobs of several queues are sorted together.
+// merges reports whether the jobs of several queues are sorted together in this state, instead of being listed
+// queue by queue.
 func (f selection) merges(s queue.State) bool {
 	return s == queue.Active || hasEnded(s) && !f.searches()
 }
@@ -98,10 +104,11 @@ func (f selection) list(ctx context.Context, c *queue.Client, s *overview.Snapsh
 	return l, nil
 }
 
-// startOrder sorts active jobs by the start of their attempts.
+// startOrder returns a key that sorts active jobs by the start of their attempts. It also serves as their cursor.
 func startOrder(j queue.Record) string { return fmt.Sprintf("%019d.%s", j.Fence, j.Queue) }
 
-// longestRunning is JobPage for the active jobs of several queues. A job that hangs comes first.
+// longestRunning is JobPage for the active jobs of several queues. It returns the oldest attempts first, so that a
+// job that hangs is at the top.
 func (f selection) longestRunning(ctx context.Context, c *queue.Client, names []string, after string) (jobs []queue.Record, next string, err error) {
 	for _, name := range names {
 		before := len(jobs)

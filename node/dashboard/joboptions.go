@@ -12,7 +12,12 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// The actions on many jobs, and the options that their questions offer. jobactions.go carries them out.
+// The buttons of a job list are defined here, with the texts of their confirmations. Some confirmations also offer
+// options, such as spreading a retry over two hours. For each such action, one function adds the fields to the
+// confirmation (offer...), and another reads the user's values (read...). jobactions.go counts the jobs and carries
+// out the action.
+
+// The actions on many jobs.
 var (
 	retryJobs = jobAction{
 		JobAction: admin.Retry, path: "/jobs/retry", verb: "Retry", past: "Retried",
@@ -84,7 +89,8 @@ func offerRetry(r *request, q *question, jobs int) {
 
 func (r *request) fromStart() bool { return r.value("from_start") == "yes" }
 
-// limitField begins empty, so that it cannot keep an old count when the page asks again.
+// limitField lets the user try an action on a few jobs first. It begins empty, because a prefilled count would be
+// outdated if the page has to ask again.
 var limitField = field{"At most", "limit", "", "jobs, to try a few first. If empty, all."}
 
 func (r *request) over() (time.Duration, error) {
@@ -96,7 +102,8 @@ func (r *request) over() (time.Duration, error) {
 	return d, nil
 }
 
-// runOver makes delayed jobs due within some time. Waiting jobs would lose their places.
+// runOver returns the action that makes delayed jobs due within the duration over. It leaves waiting jobs alone,
+// because they would lose their position in the queue.
 func runOver(over time.Duration) admin.JobAction {
 	a := admin.RescheduleWith(0, time.Time{}, over)
 	a.States = []queue.State{queue.Delayed}

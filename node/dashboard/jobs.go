@@ -15,10 +15,15 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// The page "Jobs" lists the jobs that match a filter, each with a short status such as "for 3 s on vm2". Reading
+// that list can be slow, but the page should appear at once. So if the jobs are not there after 10 ms, the page is
+// sent without them, and its next update brings them. joblist.go reads the list, and jobactions.go handles the
+// buttons.
+
 const (
-	listWait    = 10 * time.Millisecond // after which the page comes without its jobs
-	oldList     = 5 * time.Second       // the cache keeps a list longer the more commands it takes
-	suggestions = 100                   // of an input field
+	listWait    = 10 * time.Millisecond // after this time, the page is sent without its jobs
+	oldList     = 5 * time.Second       // a cached list that is older shows when it was read
+	suggestions = 100                   // the most suggestions for an input field
 )
 
 func jobRoutes() []route {
@@ -49,8 +54,8 @@ type jobsView struct {
 	Order, Lead       string
 	Reached           string    // see jobList.reached
 	IsLive            bool      // the list updates itself
-	Matches           int64     // 0 if unknown
-	ReadAt            time.Time // only of an old list
+	Matches           int64     // the number of matching jobs; 0 if unknown
+	ReadAt            time.Time // set only if the list is older than oldList
 	Searches, Reading bool
 }
 
@@ -64,7 +69,7 @@ type jobButton struct{ Label, Address string }
 
 type jobRow struct {
 	queue.Record
-	Attempt      int // the current, next or last one
+	Attempt      int // the number of the current, next or last attempt
 	Used         int // see view.AttemptsUsed
 	Status, Note string
 	Preview      string // the start of the payload
@@ -137,7 +142,7 @@ func jobsPage(r *request) error {
 	return r.render("jobs", "Jobs", v)
 }
 
-// jobButtons returns the actions that can take a job of the list.
+// jobButtons returns the buttons for the actions that the caller may use, and that apply to some job of the list.
 func (r *request) jobButtons(f selection) []jobButton {
 	all := []jobAction{retryJobs}
 	if f.state == queue.Delayed { // other lists do not tell retries from planned jobs
@@ -175,14 +180,15 @@ func (f selection) lead(s *overview.Snapshot) string {
 	return ""
 }
 
-// waitsForJobs is true for a refresh, and for the second request of a browser without JavaScript.
-// That request would lose the notice of an action, so a page with a notice waits too.
-// So does a search, since its list is not updated.
+// waitsForJobs reports whether the page must wait until its jobs are read. That is so for an update by the script,
+// and for the second request of a browser without JavaScript. A page with the notice of an action waits too,
+// because a second request would lose the notice. So does a search, because its list is not updated later.
 func (r *request) waitsForJobs() bool {
 	return r.isRefresh() || r.value("wait") != "" || r.hasNotice() || r.search().Searches()
 }
 
-// readJobs does not let a new page wait for a long search. The search goes on for the next request.
+// readJobs returns the jobs of the page from the cache. Unless waitsForJobs is true, it gives up after listWait,
+// and ready is false. The read then continues, and a later request gets its result.
 func (r *request) readJobs(f selection) (l jobList, ready bool, err error) {
 	s := r.snapshot()
 	at, err := parseJobCursor(r.value("cursor"))
@@ -258,7 +264,7 @@ func (r *request) jobRow(j queue.Record, isStopping bool, now time.Time) jobRow 
 	return row
 }
 
-// jobStatus continues the name of the state: "for 3 s on vm2".
+// jobStatus returns the text that follows the name of a job's state, such as "for 3 s on vm2" after "active".
 func (r *request) jobStatus(j *queue.Record, now time.Time) string {
 	switch j.State {
 	case queue.Active:

@@ -16,12 +16,17 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// testRetention keeps a test job, so that its page shows the result and the log.
+// The form in jobform.go has buttons that save an edit, save and retry, enqueue a copy, or enqueue a test job. Two
+// things can go wrong between showing the form and handling a button. The job may have changed, so an edit or a
+// copy is refused unless the job still has the version that the user saw. And the form may be sent twice, so a new
+// job gets an idempotency key.
+
+// testRetention is how long a completed test job is kept, so that its page can show the result and the log.
 const testRetention = time.Hour
 
 var errIncompleteForm = fail(http.StatusBadRequest, "The form is not complete. Open it again.")
 
-// submitJobForm does the action of a button. It goes on if the browser leaves.
+// submitJobForm carries out the action of the pressed button. The action continues even if the browser disconnects.
 func submitJobForm(r *request) error {
 	if err := r.needToEnqueue(); err != nil { // each button needs at least that
 		return err
@@ -80,7 +85,7 @@ func (f *jobForm) changes(r *request, old jobValues, withPayload bool) (e queue.
 		return e, nil
 	}
 	e.Payload = f.Payload.bytes()
-	if f.Payload.IsJSON && r.value("do") != "new" { // package admin refuses all but JSON in its place
+	if f.Payload.IsJSON && r.value("do") != "new" { // package admin refuses to replace JSON with anything else
 		f.NotJSON = false
 		return e, nil
 	}
@@ -155,7 +160,7 @@ func (f *jobForm) enqueue(ctx context.Context, r *request, e queue.Edit) (err er
 	return r.finishEnqueue(job, key, err)
 }
 
-// content returns all that the user has typed.
+// content returns everything that the user has typed, as input for the idempotency key.
 func (f *jobForm) content() string { return fmt.Sprintf("%q %s", f.Typed, f.Payload.bytes()) }
 
 func (r *request) finishEnqueue(job queue.Request, key *jobdata.Keyed, err error) error {

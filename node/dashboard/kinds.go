@@ -15,15 +15,19 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// The figures of a queue can hide that one of its kinds is in trouble. So the page of a queue has a table of its
+// kinds, with each kind's share of the stored jobs, its failures and its duration. A kind is marked and listed
+// first if at least 5 % of its latest attempts have failed, or if it takes more than twice as long as before.
+
 const (
 	listedKinds = 30
-	currentRuns = 24 * time.Hour // older trouble is not marked
+	currentRuns = 24 * time.Hour // a kind that has not run for this long is not marked
 )
 
 // kindRow is a kind on the page of its queue.
 type kindRow struct {
 	historystore.KindRuns
-	Kind, Share     string // of the stored jobs; "" if the sample has none
+	Kind, Share     string // Share is its part of the stored jobs; "" if the sample contains none
 	Fails, IsSlower bool
 }
 
@@ -31,10 +35,10 @@ func failedShareOf(c historystore.RunCounts) float64 {
 	return float64(c.Failed) / float64(max(c.Completed+c.Failed, 1))
 }
 
-// Failed is the share of the latest attempts that have failed.
+// Failed returns the percentage of the latest attempts that have failed.
 func (k kindRow) Failed() string { return percent(failedShareOf(k.Latest)) }
 
-// FailedEarlier is the same for the attempts before them, or "".
+// FailedEarlier returns that percentage for the earlier attempts, or "" if there is nothing to compare.
 func (k kindRow) FailedEarlier() string {
 	if k.Earlier == (historystore.RunCounts{}) || k.Earlier.Failed+k.Latest.Failed == 0 {
 		return ""
@@ -42,7 +46,7 @@ func (k kindRow) FailedEarlier() string {
 	return percent(failedShareOf(k.Earlier))
 }
 
-// rank puts the kinds first that need attention.
+// rank orders the rows, so that the kinds that need attention come first.
 func (k kindRow) rank() int {
 	switch {
 	case k.Fails:
@@ -55,7 +59,8 @@ func (k kindRow) rank() int {
 	return 3
 }
 
-// kinds gives up if Redis does not answer at once. A refresh of the page then brings them.
+// kinds returns the rows of the table. For a new page it waits only 15 ms for Redis, and otherwise returns false.
+// An update of the page then brings the rows.
 func (r *request) kinds(name string) (rows []kindRow, ok bool) {
 	limit := 15 * time.Millisecond
 	if r.isRefresh() {
@@ -69,7 +74,8 @@ func (r *request) kinds(name string) (rows []kindRow, ok bool) {
 	return rows, err == nil
 }
 
-// readKinds samples fewer jobs than Client.Kinds, so that the call stays far below 5 ms.
+// readKinds reads the rows from Redis. It samples fewer jobs than Client.Kinds does, so that the script takes far
+// less than 5 ms.
 func readKinds(ctx context.Context, s *store.Store, name string) ([]kindRow, error) {
 	reply, err := s.Run(ctx, store.KindsScript, name, 100)
 	if err != nil {

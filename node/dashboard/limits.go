@@ -13,8 +13,13 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// queueLimits describes the settings of a queue that its counts do not show, and names the apps
-// that declare some. It may be "".
+// An operator can change the limits of a queue or a group in a dialog, which shows all limits with their current
+// values. Only the fields that the user has changed are stored. Storing all of them would undo what somebody else
+// has changed in the meantime. A value that differs from the one that an app declares is called an override, and
+// resetLimits removes it.
+
+// queueLimits describes the settings of a queue that its counts do not show, and names the apps that declare
+// settings. It returns "" if there are none.
 func queueLimits(q queue.QueueInfo) string {
 	var parts []string
 	if q.Capacity > 0 {
@@ -101,8 +106,8 @@ func limitGroup(r *request, name string, g queue.GroupInfo) error {
 	})
 }
 
-// askForLimits calls set if the user has changed a field. The question carries the values that it first showed, so
-// that set can leave the other limits alone, also if somebody else has changed them meanwhile.
+// askForLimits shows the dialog q, and calls set once the user has submitted it with a changed field. Hidden fields
+// carry the values that the dialog first showed, so that hasChanged can tell which fields the user has touched.
 func (r *request) askForLimits(q question, set func() error) error {
 	q.Button, q.Hidden = "Set the limits", url.Values{}
 	for _, f := range q.Fields {

@@ -15,9 +15,15 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-const maxStreams = 200 // of one node
+// An open page updates itself about twice a second, and many people may have pages open. So pages take their data
+// from the shared overview.Monitor, limited to what each caller may see. serveEvents tells the browser's script
+// when there is a new snapshot, and the script then fetches the page again. After an action, refresh makes sure
+// that the next page already shows its effect.
 
-// snapshot returns what the caller may see. It is the same during one request.
+const maxStreams = 200 // open pages that one node keeps updating
+
+// snapshot returns the Monitor's snapshot, limited to what the caller may see. Repeated calls during one request
+// return the same snapshot.
 func (r *request) snapshot() *overview.Snapshot {
 	if r.seen == nil {
 		r.seen = r.monitor.Snapshot(r.namedQueues()...).For(r.caller)
@@ -25,7 +31,7 @@ func (r *request) snapshot() *overview.Snapshot {
 	return r.seen
 }
 
-// refresh lets the next page show the effect of an action.
+// refresh makes the Monitor poll again, so that the next page shows the effect of an action.
 func (r *request) refresh() {
 	names := r.namedQueues()
 	for _, a := range r.recorded {
@@ -45,7 +51,8 @@ func (r *request) namedQueues() (names []string) {
 	return names
 }
 
-// operator acts in the name of the caller. An error of the audit log is only logged.
+// operator returns an admin.Operator that acts in the name of the caller. If an audit entry cannot be written, the
+// action still succeeds, and the error is logged.
 func (r *request) operator() admin.Operator {
 	return admin.Operator{Client: r.client, Name: r.caller.Actor(), IsRoutine: !r.caller.MayRetry(), Recorded: func(entries []store.AuditEntry, err error) {
 		if r.recorded = append(r.recorded, entries...); err != nil {
@@ -54,8 +61,8 @@ func (r *request) operator() admin.Operator {
 	}}
 }
 
-// serveEvents tells the script of each new snapshot. The events carry no data: those of the API
-// have all counts, which is too much with 1,000 queues.
+// serveEvents sends the script a server-sent event for each new snapshot. The events carry no data. The events of
+// the HTTP API are not used, because they contain all counts, which is too much with 1,000 queues.
 func serveEvents(r *request) error {
 	if r.Method == http.MethodHead { // the script only asks whether the login is still valid
 		return nil
@@ -74,7 +81,7 @@ func serveEvents(r *request) error {
 	for snapshots := r.monitor.Listen(ctx); ; {
 		select {
 		case <-snapshots:
-		case <-time.After(5 * time.Second): // Redis hangs
+		case <-time.After(5 * time.Second): // send an event even while Redis hangs
 		case <-ctx.Done():
 			return nil
 		}
@@ -89,8 +96,9 @@ func serveEvents(r *request) error {
 	return nil
 }
 
-// cachedUntilReload is overview.Cached for the result of a filter, which the cache keeps longer the more it has cost.
-// A user who loads the page herself expects a new result, so only the updates of an open page use an old one.
+// cachedUntilReload is overview.Cached for the result of a filter. The cache keeps an expensive result for long,
+// but a user who reloads the page expects a fresh one. So only the automatic updates of an open page use an old
+// result.
 func cachedUntilReload[T any](ctx context.Context, r *request, key string, read func(context.Context, *queue.Client) (T, error)) (T, error) {
 	if !r.isRefresh() {
 		r.monitor.Expire(key)
@@ -98,7 +106,8 @@ func cachedUntilReload[T any](ctx context.Context, r *request, key string, read 
 	return overview.Cached(ctx, r.monitor, key, read)
 }
 
-// awaitSnapshot gives an idle Monitor time to read, for an answer that does not refresh itself.
+// awaitSnapshot waits for an idle Monitor to read the nodes and the schedules. It is for answers that will not
+// update themselves later.
 func (r *request) awaitSnapshot() {
 	if s := r.snapshot(); (s.Counting.Nodes || s.Counting.Schedules) && s.Err == nil && !r.isRefresh() {
 		r.refresh()

@@ -9,6 +9,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/access"
 )
 
+// A browser cannot send a token in a header as a program does. So the user enters the token once on the login page,
+// and gets a session cookie that stands for it. A logout is recorded (see logouts.go), so that a copy of the cookie
+// stops working too. If a proxy or the surrounding application has already identified the user, there is no login
+// page.
+
 func loginRoutes() []route {
 	return []route{
 		{"GET /login", public, loginPage},
@@ -17,14 +22,14 @@ func loginRoutes() []route {
 	}
 }
 
-// identify is findCaller with metrics.
+// identify calls findCaller, and counts the result in the metrics.
 func (r *request) identify() (*access.Caller, error) {
 	caller, err := r.findCaller()
 	r.source.Checked(caller, err)
 	return caller, err
 }
 
-// findCaller accepts a session, and all that the API accepts.
+// findCaller identifies the caller by its session cookie, or in any way that the HTTP API accepts.
 func (r *request) findCaller() (*access.Caller, error) {
 	guard := r.source.Guard
 	c, missing := r.Cookie(r.sessionCookie())
@@ -71,7 +76,7 @@ func (r *request) askForLogin(refusal error) error {
 	if r.Method == http.MethodPost {
 		next = r.back()
 	}
-	if !hasExpired(refusal) { // else the login page needs the cookie, to say so
+	if !hasExpired(refusal) { // after an expiry the cookie stays, so that the login page can say why
 		r.forgetSession()
 	}
 	return r.redirect(link("/login", "next", next))
@@ -80,7 +85,7 @@ func (r *request) askForLogin(refusal error) error {
 type loginView struct {
 	HasTokens, Private bool
 	Next, Error        string
-	Address            string // on which this node has got the request
+	Address            string // the local address at which this node received the request
 }
 
 func (r *request) showLogin(status int, problem string) error {
@@ -122,7 +127,7 @@ func login(r *request) error {
 	case !caller.Has(access.Read):
 		return r.showLogin(http.StatusForbidden, "Token "+caller.Name+" lacks the role read.")
 	}
-	r.endSession() // the new cookie replaces it, so no logout could end it later
+	r.endSession() // end the old session now; once its cookie is replaced, no logout can
 	r.setCookie(r.sessionCookie(), access.NewSession(secret), access.SessionLasts)
 	return r.redirect(localAddress(r.value("next")))
 }
@@ -133,10 +138,11 @@ func logout(r *request) error {
 	return r.redirect("/login")
 }
 
-// endSession makes the cookie of the request worthless, and so each copy of it.
+// endSession ends the session of the request, so that its cookie and all copies of it stop working.
 func (r *request) endSession() {
 	if c, missing := r.Cookie(r.sessionCookie()); missing == nil {
-		if session, _, _ := r.source.Guard.BySession(c.Value); session.ID != "" { // the expiry of a token can be moved later
+		// even if the token has expired, because its expiry can be extended
+		if session, _, _ := r.source.Guard.BySession(c.Value); session.ID != "" {
 			r.logouts.add(r.ctx, session)
 		}
 	}

@@ -20,7 +20,12 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Role allows some pages, actions and calls of the API, for all queues. Only Operate contains another one: Retry.
+// An application that already has an admin area and a login can show the dashboard there, without running a node in
+// that process. It mounts a Handler in its own router, and tells Kelpie for each request who the user is and which
+// roles the user has. Kelpie's tokens and login page are then not used.
+
+// Role allows a user some pages, actions and calls of the API, for all queues. Roles are independent of each other,
+// except that Operate includes Retry.
 type Role string
 
 // The roles. Every page needs Read.
@@ -64,11 +69,12 @@ type Handler struct {
 	byServer map[*http.Server]http.Handler
 }
 
-// requestKey is the key of the request as the application passed it.
+// requestKey is the context key of the original request, as the application passed it, so that Authorize sees the
+// unchanged path.
 type requestKey struct{}
 
-// Mount returns a handler for the dashboard and the HTTP API of the client's namespace. It needs
-// no node, and starts nothing before the first request. The client stays the caller's to close.
+// Mount returns a handler for the dashboard and the HTTP API of the client's namespace. It needs no node, and
+// starts nothing before the first request. The caller remains responsible for closing the client.
 //
 // The handler refuses changes that a page of another origin sends, so the application's login may
 // be a cookie. Its forms have no CSRF token. Its streams end when http.Server.Shutdown begins.
@@ -120,7 +126,8 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.handlerFor(server).ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), requestKey{}, r)))
 }
 
-// handlerFor returns a handler that stops with its server, so that other servers can go on.
+// handlerFor returns the handler for the requests of one http.Server. Each server gets its own, so that its
+// shutdown does not end the streams of other servers.
 func (h *Handler) handlerFor(server *http.Server) http.Handler {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -10,17 +10,22 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// An operator who opens the list of dead jobs wants the most recent ones first, whichever queue they are in. Redis
+// keeps the ended jobs of each queue separately. So one page is read from each queue, and these pages are merged by
+// the time at which the jobs ended.
+
 func hasEnded(s queue.State) bool {
 	return s == queue.Dead || s == queue.Completed || s == queue.Cancelled
 }
 
-// endedJobs are the next jobs of one queue, each with the cursor behind it.
+// endedJobs are the next jobs of one queue. cursors[i] is the cursor that continues after jobs[i].
 type endedJobs struct {
 	jobs    []queue.Record
 	cursors []string
 }
 
-// newestEnded is JobPage for the ended jobs of several queues, without a search. Its cursor has one for each queue.
+// newestEnded is JobPage for the ended jobs of several queues, without a search. Its cursor is a URL query that
+// holds one cursor for each queue.
 func (f selection) newestEnded(ctx context.Context, c *queue.Client, state queue.State, names []string, after string) (jobs []queue.Record, next string, _ error) {
 	cursors, _ := url.ParseQuery(after) // JobPage checks each
 	var lists []*endedJobs

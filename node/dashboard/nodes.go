@@ -15,6 +15,10 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// The page "Nodes" shows whether the cluster is healthy: which nodes and pull workers run, how busy they are, and
+// which node is the sweeper. It draws the nodes around Redis, and lets an operator drain or resume a node. After a
+// node has died, it also shows step by step how that node's jobs were recovered.
+
 func nodeRoutes() []route {
 	return []route{
 		{"GET /nodes", access.Read, nodesPage},
@@ -35,7 +39,8 @@ func countNodes(nodes []overview.Node) (c nodeCounts) {
 	return c
 }
 
-// nodesText counts the nodes and the pull workers. Beside these, it leaves out own slots that are all idle.
+// nodesText returns a sentence that counts the nodes, the pull workers and their busy slots. If there are pull
+// workers, it mentions the nodes' own slots only while some of them are busy.
 func nodesText(s *overview.Snapshot) string {
 	nodes := countNodes(s.Nodes)
 	running := plural(nodes.running, "node is", "nodes are") + " running"
@@ -48,7 +53,7 @@ func nodesText(s *overview.Snapshot) string {
 	return running + ", and " + view.WorkersText(s.Workers) + "."
 }
 
-// workerList is the first pull workers, and the number of all.
+// workerList holds the first 100 pull workers, and their total number.
 type workerList struct {
 	First []view.PullWorker
 	All   int
@@ -76,7 +81,7 @@ type nodeRow struct {
 	Serves string
 }
 
-// Troubles returns the kinds that fail, pause or run long there.
+// Troubles returns notes on the kinds that fail, pause or run long on this node.
 func (n nodeRow) Troubles() []string { return view.NodeTroubles(n.NodeInfo) }
 
 func nodesPage(r *request) error {
@@ -156,7 +161,7 @@ func recoverySteps(d sweepstore.Death, now time.Time) (steps []recoveryStep) {
 	return append(steps, last)
 }
 
-// clusterPicture has Redis at X, Y.
+// clusterPicture is the layout of the SVG picture of the nodes. Redis is drawn at X, Y, and each node is a disc.
 type clusterPicture struct {
 	Class               string
 	Width, Height, X, Y int
@@ -175,7 +180,8 @@ func clusterPictures(nodes []nodeRow) []clusterPicture {
 	return []clusterPicture{drawCluster(nodes, "flat", 1100, 420, 10), drawCluster(nodes, "tall", 380, 500, 8)}
 }
 
-// drawCluster puts up to ringSize nodes around Redis, and more nodes in rows below it.
+// drawCluster lays out up to ringSize nodes in a ring around Redis. If there are more nodes, it puts all of them in
+// rows below Redis.
 func drawCluster(nodes []nodeRow, class string, width, height, ringSize int) clusterPicture {
 	const margin, cell = 66, 94
 	n, columns := len(nodes), width/cell
@@ -188,7 +194,7 @@ func drawCluster(nodes []nodeRow, class string, width, height, ringSize int) clu
 	if !p.Ring {
 		p.Y, p.Height = 54, 116+(n+columns-1)/columns*(cell+6)
 	}
-	offset := 0.5 // of the first node from the top, in places
+	offset := 0.5 // turns the ring by half a position, so that no node is at the top
 	if n > 1 && n%2 == 1 {
 		offset = 0
 	}
@@ -207,7 +213,8 @@ func drawCluster(nodes []nodeRow, class string, width, height, ringSize int) clu
 	return p
 }
 
-// shortName fits the name of a node into its disc. Host names differ at the end of their first part.
+// shortName shortens the name of a node to fit into its disc. It keeps the end of the name's first part, because
+// that is where host names usually differ.
 func shortName(name string) string {
 	const room = 9
 	if host, _, _ := strings.Cut(name, "."); len(name) > room && strings.Trim(host, "0123456789") != "" {

@@ -10,6 +10,10 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// The output of a job is what its program or handler has printed, and it can contain the control sequences of a
+// terminal. The job's page shows that output, and offers it as a download. Both remove the control sequences, so
+// that the downloaded file is safe to print too.
+
 // readOutput returns the output of a job as text without control sequences.
 func readOutput(ctx context.Context, c *queue.Client, name, id string) (string, error) {
 	text, err := c.Store().ReadOutput(ctx, name, id, store.OutputQuery{})

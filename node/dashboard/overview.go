@@ -16,6 +16,10 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// The start page answers the question whether anything needs an operator. It shows the most urgent problems, a
+// chart of all jobs, the first queues and the latest events. The full list of problems, and the buttons that
+// silence a problem, are here too. So is the search field (findPage), which accepts the id of a job or any name.
+
 func overviewRoutes() []route {
 	return []route{
 		{"GET /{$}", access.Read, overviewPage},
@@ -43,7 +47,7 @@ func (r *request) matchesSearch(texts ...string) bool {
 type overviewView struct {
 	Lead     string
 	Problems []overview.Problem
-	Beside   bool // the problems stand beside the chart
+	Beside   bool // the problems are shown beside the chart, and not above it
 	History  historyView
 	Queues   []queueRow
 	Events   []recentEvent
@@ -107,7 +111,8 @@ func problemsPage(r *request) error {
 	return r.render("problems", s.Headline(), paginate(r, slices.Concat(s.Problems, s.Silenced)))
 }
 
-// problem finds the problem that an action names.
+// problem returns the problem whose key the request names. It fails if the problem is not limited to one queue and
+// the caller may use only some queues.
 func (r *request) problem() (overview.Problem, error) {
 	r.awaitSnapshot()
 	s := r.snapshot()
@@ -171,8 +176,9 @@ func recentEvents(s *overview.Snapshot, n int) []recentEvent {
 
 type searchResult struct{ What, Name, Note, URL string }
 
-// findPage opens the only thing with the name, or lists all that contain it. If there is none,
-// it searches the data of jobs.
+// findPage serves the search field. If exactly one job, flow, queue or other thing has the given name, it redirects
+// there. Otherwise it lists everything whose name contains the text. If nothing matches, it redirects to a search
+// of the jobs' metadata or payloads.
 func findPage(r *request) error {
 	r.awaitSnapshot()
 	s, text := r.snapshot(), r.value("q")
@@ -192,7 +198,7 @@ func findPage(r *request) error {
 		}
 	}
 	if s.Flows.Used {
-		if f, err := r.flow(text); err == nil { // the search finds the rest also if flows cannot be read
+		if f, err := r.flow(text); err == nil { // an error must not keep the search from finding other things
 			all = append(all, searchResult{"Flow", text, string(f.State), flowURL(text)})
 		}
 	}
@@ -211,7 +217,7 @@ func findPage(r *request) error {
 	}
 	isExact := func(f searchResult) bool { return f.Name == text }
 	all = where(all, func(f searchResult) bool { return r.matchesSearch(f.Name) })
-	if !slices.ContainsFunc(all, isExact) { // these searches read each dead job and each group
+	if !slices.ContainsFunc(all, isExact) { // expensive: these searches read all dead jobs and all groups
 		causes, err := r.findErrors(text)
 		if err != nil {
 			return err

@@ -9,7 +9,11 @@ import (
 	"unicode/utf8"
 )
 
-// maxContent is how many bytes of a page a payload or a result takes, roughly.
+// A payload or a result can be large, and can contain any bytes. Before a page shows it, it is cut to about 48 KiB
+// of HTML, invisible characters are turned into escapes, and JSON is indented and coloured. The page says if
+// anything was cut or escaped, and the exact bytes remain available as a download.
+
+// maxContent is roughly the most bytes of HTML that one payload or result may take on a page.
 const maxContent = 48 << 10
 
 // content is a payload or a result as a page shows it.
@@ -37,7 +41,7 @@ func contentOf(raw []byte) content {
 	return c
 }
 
-// jsonObject returns valid values as one object, or nil if there are none.
+// jsonObject encodes valid JSON values as one object. It returns nil if there are no values.
 func jsonObject(values map[string]json.RawMessage) []byte {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
@@ -47,7 +51,8 @@ func jsonObject(values map[string]json.RawMessage) []byte {
 	return bytes.TrimSpace(b.Bytes())
 }
 
-// excerpt returns as much of visible(s) as fits into a number of bytes of HTML.
+// excerpt returns as much of visible(s) as fits into room bytes after HTML escaping. It appends "…" if it has cut
+// the text.
 func excerpt(s string, room int) string {
 	s = visible(s)
 	for i, c := range s {
@@ -63,8 +68,9 @@ func excerpt(s string, room int) string {
 
 var jsonToken = regexp.MustCompile(`"(?:[^"\\]|\\.)*"?|\[\]|\{\}|[\w.+-]+|\S`)
 
-// highlight indents and colours the start of a JSON text, and keeps its numbers and the order of
-// its keys. json.Indent has no limit: deep nesting makes its output thousands of times larger.
+// highlight indents and colours the start of a JSON text, and keeps its numbers and the order of its keys. It does
+// not use json.Indent, which has no size limit: with deep nesting, its output is thousands of times larger than the
+// input.
 func highlight(text string) (html template.HTML, cut bool) {
 	var b strings.Builder
 	depth := 0

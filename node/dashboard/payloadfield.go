@@ -11,11 +11,13 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// A browser changes the text of a textarea: it sends each line end as LF or CRLF, and replaces NUL and
-// invalid UTF-8. So the form shows only a payload that it can restore, and stores one only if its text
-// has changed.
+// An operator edits a payload in a textarea, but a browser does not send that text back unchanged. It sends each
+// line end as LF or CRLF, and replaces NUL and invalid UTF-8. An edit of the priority could thus corrupt the
+// payload. So the form shows only a payload that it can restore exactly, and stores the payload only if the user
+// has changed its text.
 
-// maxPayloadField is the size of the largest payload in a request. A line end takes 6 bytes: %0D%0A.
+// maxPayloadField is the most bytes that a payload can take in a form. In the worst case it consists of line ends,
+// each of which is sent as the 6 bytes %0D%0A.
 const maxPayloadField = 6 * queue.DefaultMaxPayload
 
 // payloadField is the textarea of a payload.
@@ -26,7 +28,7 @@ type payloadField struct {
 	IsJSON bool   // the stored payload is JSON, so only JSON can replace it
 }
 
-// payloadFieldOf returns the field for a stored payload. It is empty if the payload has an obstacle.
+// payloadFieldOf returns the field for a stored payload. Its text is empty if a textarea cannot show the payload.
 func payloadFieldOf(payload []byte) payloadField {
 	isJSON := input.IsJSON(payload)
 	if payloadObstacle(payload) != "" {
@@ -36,7 +38,8 @@ func payloadFieldOf(payload []byte) payloadField {
 	return payloadField{text, digest(text), len(text) < len(payload), isJSON}
 }
 
-// payloadObstacle says why a textarea cannot show a payload, or is "". It continues "The payload".
+// payloadObstacle says why a textarea cannot show a payload, or returns "". The text completes the sentence "The
+// payload ...".
 func payloadObstacle(payload []byte) string {
 	pairs := bytes.Count(payload, []byte("\r\n"))
 	switch {

@@ -10,6 +10,10 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// Package overview finds problems, and gives each a piece of advice for the command line. In the dashboard a
+// problem is a card, and buttons replace that advice where possible. One button repairs the problem, such as "Retry
+// 182", and is shown only to a user with the needed roles. Another leads to the jobs, queue or schedule concerned.
+
 // problemCard is a problem as a page shows it.
 type problemCard struct {
 	overview.Problem
@@ -17,19 +21,20 @@ type problemCard struct {
 	Buttons     []cardButton
 }
 
-// cardButton is a link, or with Posts the start of an action.
+// cardButton is a link. If Posts is set, it is a button that starts an action instead.
 type cardButton struct {
 	Label, Address string
 	Main, Posts    bool
 }
 
-// showsAdvice reports whether a card has the advice for the command line, because no button can replace it.
+// showsAdvice reports whether a card shows the advice for the command line, because no button can replace it.
 func showsAdvice(p overview.Problem) bool {
 	isOfSchedule := (p.Rule == overview.RuleSchedule || p.Rule == overview.RuleLine) && p.Job == ""
 	return p.Action == "" || p.Rule == overview.RuleStalled || isOfSchedule
 }
 
-// Card returns the card of a problem. The error of dead jobs is in its title, so that the cards of one kind differ.
+// Card returns the card of a problem. For dead jobs it moves the error into the title, so that several cards about
+// the same kind can be told apart.
 func (f frame) Card(p overview.Problem) problemCard {
 	if p.Rule == overview.RuleDead {
 		at := slices.IndexFunc(f.Snapshot.Dead, func(g overview.DeadGroup) bool { return g.Cause == p.Cause && g.Queue == p.Queue && g.Example != "" })
@@ -111,7 +116,8 @@ func (f frame) repairButton(p overview.Problem) (b cardButton, isAllowed bool) {
 	case overview.ActionFinishMove:
 		b = post("Finish the move", moveJobs.path, "job", p.Queue+"/"+p.Job, "set_queue", p.Target)
 	case overview.ActionNodes:
-		if p.Rule == overview.RuleUnserved && f.Snapshot.Served.Nodes() > 0 { // it had a node, which is more likely to come back
+		// not the main button: the queue had a node, which will probably come back
+		if p.Rule == overview.RuleUnserved && f.Snapshot.Served.Nodes() > 0 {
 			b = post("Move jobs", moveJobs.path, "queue", p.Queue, "all", 1)
 			b.Main = false
 		}
@@ -119,7 +125,8 @@ func (f frame) repairButton(p overview.Problem) (b cardButton, isAllowed bool) {
 	return b, b.Label != "" && f.MayEdit()
 }
 
-// showButton returns the link to the things of a problem. It has no label if the page shows them.
+// showButton returns the link to what a problem is about, such as its jobs. The label is empty if there is no such
+// link, or if the current page shows that already.
 func (f frame) showButton(p overview.Problem) cardButton {
 	jobs := link("/jobs", "queue", p.Queue)
 	switch p.Action {

@@ -14,7 +14,11 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// partWait is how long a page waits for a part that a refresh can bring later.
+// One page lists all queues with their counts. Another shows a single queue with its problems, history, nodes,
+// kinds and groups, and explains in a sentence why its jobs wait. From there an operator can pause, resume, limit
+// or remove the queue. The counts come from the Monitor's snapshot, so these pages cost Redis little.
+
+// partWait is how long an update of a page waits for a slow part, which a later update can still bring.
 const partWait = 300 * time.Millisecond
 
 func queueRoutes() []route {
@@ -31,11 +35,11 @@ func queueRoutes() []route {
 
 func hasTrouble(q *overview.Queue) bool { return q.Trouble != "" }
 
-// queueRow is a queue in a table. Its texts are made here, because calls in templates are slow.
+// queueRow is a queue in a table. Its texts are formatted in Go, because function calls in templates are slow.
 type queueRow struct {
 	*overview.Queue
 	URL, Spark     string
-	Pause, Trouble string // the mark behind its name, with the sign of a pause or of a warning
+	Pause, Trouble string // the note after its name, shown with a pause icon or a warning icon
 	Cells          []queueCell
 	Late           bool
 }
@@ -44,7 +48,8 @@ type queueCell struct{ Label, Class, Text string }
 
 func (r *request) queueRows(queues []*overview.Queue) []queueRow {
 	if len(queues) > 0 {
-		r.monitor.Snapshot(view.Map(queues, func(q *overview.Queue) string { return q.Name })...) // it counts these first
+		// the Monitor then counts these queues first
+		r.monitor.Snapshot(view.Map(queues, func(q *overview.Queue) string { return q.Name })...)
 	}
 	return view.Map(queues, func(q *overview.Queue) queueRow {
 		cell := func(label, text string, zero, high bool, colour string) queueCell {
@@ -86,7 +91,8 @@ func (r *request) pauseText(q *overview.Queue) (text string) {
 	return text
 }
 
-// queueOrders return the number by which a list falls. Equal queues are sorted by name.
+// queueOrders holds the sort orders of the list. Each function returns a number, and the largest number comes
+// first. Queues with equal numbers are sorted by name.
 var queueOrders = map[string]func(*overview.Queue) int64{
 	"name":    func(*overview.Queue) int64 { return 0 },
 	"waiting": func(q *overview.Queue) int64 { return q.Waiting },
@@ -157,7 +163,8 @@ func queuePage(r *request) error {
 	return r.render("queue", name, v)
 }
 
-// queueLead says how jobs flow, and why they wait unless a problem says so.
+// queueLead returns the text below the queue's heading. It says how many jobs come and go, and why jobs wait,
+// unless one of the shown problems says that already.
 func (r *request) queueLead(s *overview.Snapshot, q *overview.Queue, shown []overview.Problem) string {
 	if q.Counting {
 		return "Its jobs are still being counted."
@@ -177,7 +184,8 @@ func (r *request) queueLead(s *overview.Snapshot, q *overview.Queue, shown []ove
 	if q.OldestWaiting > time.Second && !slices.ContainsFunc(shown, func(p overview.Problem) bool { return strings.Contains(p.Detail, why) }) {
 		text += " " + why
 	}
-	if d, ok := q.EmptyIn(); ok && d > time.Second && q.BlockedGroups+q.PausedGroups == 0 { // their jobs stay
+	// the jobs of stopped groups would stay
+	if d, ok := q.EmptyIn(); ok && d > time.Second && q.BlockedGroups+q.PausedGroups == 0 {
 		text += " At the rate of the last two minutes, the backlog is gone in " + duration(d) + "."
 	}
 	return text

@@ -20,17 +20,22 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
+// Every page is an HTML template inside a common layout. The templates and the static files are embedded in the
+// program, so a node needs no further files. A handler passes its own data to render. render wraps it in a frame,
+// which adds what all pages need, such as the user, the user's roles and the snapshot.
+
 //go:embed static templates
 var files embed.FS
 
-// frame is the value of $ in the template "main" of a page. Data is the page's own value.
+// frame is the value of $ in the template "main" of a page. Data is the value that the page's handler has passed to
+// render.
 type frame struct {
 	Data                any
 	Title, Tab          string
 	Notice              notice
 	User, Prefix        string
-	Operate, Payload    bool               // roles of the caller
-	AllQueues, HasToken bool               // it may use all queues; it can log out
+	Operate, Payload    bool               // whether the caller has these roles
+	AllQueues, HasToken bool               // the caller may use all queues; the caller can log out
 	IsPerson            bool               // an application or a proxy has done the login
 	Snapshot            *overview.Snapshot // nil before the login
 	r                   *request
@@ -42,7 +47,7 @@ func (f frame) Here(pairs ...any) string { return link(f.r.URL.RequestURI(), pai
 // Value returns a parameter of the request.
 func (f frame) Value(name string) string { return f.r.value(name) }
 
-// IsRefused reports whether the page shows a filter with a wrong value.
+// IsRefused reports whether the page shows a filter that was refused because of an invalid value.
 func (f frame) IsRefused() bool {
 	_, ok := f.Data.(wrongFilter)
 	return ok
@@ -56,13 +61,14 @@ func (f frame) Invalid(name string) template.HTMLAttr {
 	return ""
 }
 
-// Away names the queues that the page lacks because their master is away, or is "".
+// Away returns a text that names the queues missing from the page because their Redis master does not answer, or
+// "".
 func (f frame) Away() string { return store.AwayText(f.Snapshot.Away) }
 
-// QueueIsAway reports whether the filter names one of these queues.
+// QueueIsAway reports whether the filter names a queue whose master is away.
 func (f frame) QueueIsAway() bool { return slices.Contains(f.Snapshot.Away, f.Value("queue")) }
 
-// IsPartial reports whether the filter includes one of these queues.
+// IsPartial reports whether the filter covers any queue whose master is away.
 func (f frame) IsPartial() bool {
 	return f.QueueIsAway() || f.Value("queue") == "" && len(f.Snapshot.Away) > 0
 }
@@ -73,7 +79,8 @@ func (f frame) MayRetry() bool { return f.r.caller != nil && f.r.caller.MayRetry
 // IsMounted reports whether an application serves the page.
 func (f frame) IsMounted() bool { return f.r.source.Guard.IsMounted() }
 
-// Docs is the address of the API's page, which stays in its place when the pages move on loopback.
+// Docs returns the address of the API's documentation. It does not use the pages' base, because on loopback the
+// pages move below loopbackBase while the API stays.
 func (f frame) Docs() string { return f.r.source.BasePath + "/docs" }
 
 // IsGet reports whether a reload of the page is harmless.
@@ -82,7 +89,7 @@ func (f frame) IsGet() bool { return f.r.Method == http.MethodGet }
 // Back is the address of the page before.
 func (f frame) Back() string { return f.r.back() }
 
-// tabs has the tab of each page that has none of its own.
+// tabs says which tab of the navigation is highlighted for a page without a tab of its own.
 var tabs = map[string]string{"problems": "overview", "job": "jobs", "jobform": "jobs", "queue": "queues", "schedule": "schedules", "flow": "flows", "step": "flows"}
 
 // render answers with templates/NAME.html, which defines "main". It may use the templates of
@@ -121,7 +128,7 @@ func (r *request) renderStatus(status int, name, title string, data any) error {
 // templates are parsed on first use, for each page, time zone and base path.
 var templates memo[*template.Template]
 
-// memo keeps values that are slow to make. It forgets all when it is full.
+// memo is a small cache for values that are slow to build. When it is full, it drops all its values.
 type memo[T any] struct {
 	mu     sync.Mutex
 	values map[string]T
@@ -171,7 +178,8 @@ func (r *request) send(status int, media string, body []byte) {
 
 var staticTypes = map[string]string{".css": "text/css; charset=utf-8", ".js": "text/javascript; charset=utf-8", ".svg": "image/svg+xml"}
 
-// staticVersion is part of the address of each static file, so that browsers may keep them.
+// staticVersion is a checksum of all static files. It is part of their addresses, so that browsers can cache them
+// forever and still get new files after an upgrade.
 var staticVersion = sync.OnceValue(func() string {
 	sum := crc32.NewIEEE()
 	names, _ := fs.Glob(files, "static/*") // embedded files cannot fail

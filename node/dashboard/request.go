@@ -18,13 +18,18 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// Every page and action needs the same checks: that the request does not come from another site, who the caller is,
+// and whether the caller has the role and may use the queue. request.run makes these checks before the handler is
+// called, so that no handler can forget one. After an action the browser is sent back to where it came from, and
+// localAddress keeps such a redirect inside the dashboard.
+
 const maxForm = 256 << 10 // bytes
 
-// request is one request, with its Form parsed. Public routes have no caller, client and monitor.
+// request is one HTTP request, with its Form parsed. For a public route, caller, client and monitor are nil.
 type request struct {
 	*http.Request
 	*dashboard
-	base     string // of all links; see loopbackBase
+	base     string // the prefix of all links; see loopbackBase
 	w        http.ResponseWriter
 	ctx      context.Context
 	zone     zone
@@ -32,7 +37,7 @@ type request struct {
 	client   *queue.Client
 	monitor  *overview.Monitor
 	seen     *overview.Snapshot // see snapshot
-	recorded []store.AuditEntry // what its action has done
+	recorded []store.AuditEntry // the audit entries of its action
 	outcome  *outcome           // how its action has ended
 }
 
@@ -114,7 +119,7 @@ func (r *request) mayUse(name string) error {
 // value returns a parameter of the form or the query, without spaces around it.
 func (r *request) value(name string) string { return strings.TrimSpace(r.Form.Get(name)) }
 
-// isRefresh reports whether the script asks for a page that is already open.
+// isRefresh reports whether the request comes from the script, which updates a page that is already open.
 func (r *request) isRefresh() bool { return r.Header["Kelpie-Part"] != nil }
 
 // back returns the address of the page on which an action began.
@@ -131,7 +136,8 @@ func (r *request) back() string {
 // parentFolder matches what browsers read as "..".
 var parentFolder = regexp.MustCompile(`(?i)/(\.|%2e){2}(/|#| *$)`)
 
-// localAddress returns address if it stays below the base path, and else that of the overview.
+// localAddress returns address if it stays below the base path. For any other address it returns the start page, so
+// that a crafted link cannot redirect the user to another site.
 func localAddress(address string) string {
 	path, _, _ := strings.Cut(address, "?")
 	if !strings.HasPrefix(path, "/") || strings.HasPrefix(path, "//") || strings.Contains(path, `\`) || strings.ContainsFunc(address, unicode.IsControl) ||
@@ -141,7 +147,8 @@ func localAddress(address string) string {
 	return address
 }
 
-// redirect opens another page. The script gets no 303, because fetch would follow it unseen.
+// redirect sends the browser to another page. The script gets status 204 instead of 303, because fetch would follow
+// a 303 by itself, without the script noticing.
 func (r *request) redirect(address string) error {
 	status := http.StatusSeeOther
 	if r.isRefresh() || r.Header["Kelpie-Dialog"] != nil {
@@ -153,7 +160,7 @@ func (r *request) redirect(address string) error {
 	return nil
 }
 
-// renewDeadline lets the write timeout count from now, so that an action may take longer.
+// renewDeadline restarts the write timeout, so that an action which has taken long can still answer.
 func (r *request) renewDeadline() {
 	_ = http.NewResponseController(r.w).SetWriteDeadline(time.Now().Add(30 * time.Second)) // the write reports a closed connection
 }

@@ -15,10 +15,15 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// The list of schedules answers the question "how was last night?". Schedules with a problem come first, and each
+// row has a strip: a row of small cells for its recent runs and for the gaps in which no job ran. A crontab entry
+// that runs on several hosts is stored as one schedule for each host, but gets a single row. schedules.go has the
+// page of one schedule.
+
 type schedulesView struct {
 	List         listPage[scheduleRow]
-	All, NeedYou int                // a line counts once for all its hosts
-	NotInForce   []overview.Problem // they have no row
+	All, NeedYou int                // a crontab entry counts once for all its hosts
+	NotInForce   []overview.Problem // problems of declared schedules that are not stored, and so have no row
 }
 
 type scheduleRow struct {
@@ -28,16 +33,16 @@ type scheduleRow struct {
 	Last    *queue.ScheduleRun  // the run of the latest tick
 	listed  []queue.ScheduleRun // the runs of the strip, the newest first
 
-	Hosts []scheduleRow // if the row stands for a crontab's line on several hosts; its other fields are those of the first
+	Hosts []scheduleRow // for a crontab entry on several hosts; the other fields describe the first host
 }
 
-// Host returns that of a crontab's line, or "".
+// Host returns the host of a crontab entry, or "" for another schedule.
 func (s scheduleRow) Host() string { return cronqueue.Host(s.Job.Queue) }
 
-// Command returns the command of a crontab's line, or "".
+// Command returns the command of a crontab entry, or "" for another schedule.
 func (s scheduleRow) Command() string { return view.CommandOf(s.ScheduleInfo) }
 
-// ShownHosts returns the first hosts. A search lists all.
+// ShownHosts returns the first 20 hosts. A search of the list shows each host in a row of its own.
 func (s scheduleRow) ShownHosts() []scheduleRow { return firstOf(s.Hosts, 20) }
 
 // ShownGaps returns the newest gaps of the strip, whose times are written below it.
@@ -90,7 +95,7 @@ func countSick(rows []scheduleRow) (n int) {
 	return n
 }
 
-// joinHosts gives each line one row, in the place of its first host.
+// joinHosts merges the rows of the same crontab entry into one row, at the position of its first host.
 func joinHosts(rows []scheduleRow) (joined []scheduleRow) {
 	places := map[string]int{}
 	for _, row := range rows {
@@ -113,7 +118,6 @@ func joinHosts(rows []scheduleRow) (joined []scheduleRow) {
 // Later returns the two ticks after the next one.
 func (s scheduleRow) Later() []time.Time { return firstOf(s.Upcoming, 3)[min(len(s.Upcoming), 1):] }
 
-// schedulesPage answers "how was last night?", so the schedules that need an operator come first.
 func schedulesPage(r *request) error {
 	var v schedulesView
 	for _, p := range r.snapshot().Problems {
@@ -141,7 +145,7 @@ func schedulesPage(r *request) error {
 	return r.render("schedules", "Schedules", v)
 }
 
-// addStrips reads the listed runs of the rows of one page. After an error a row has only its last run.
+// addStrips reads the recent runs for the rows of one page. If that read fails, each row shows only its last run.
 func (r *request) addStrips(rows []scheduleRow) {
 	if len(rows) == 0 {
 		return
@@ -172,8 +176,8 @@ func (r *request) addStrips(rows []scheduleRow) {
 		row.listed = listed
 		row.Strip = view.RunsAndGaps(listed, row.Gaps)
 		slices.Reverse(row.Strip)
-		// A wrong clock can have fired ticks of the future. Such a run is the last one only if there is no other.
-		// The runs are newer than the snapshot, so its time gets a margin.
+		// A wrong clock can have fired ticks that lie in the future. Such a run counts as the last run only if
+		// there is no other. The margin of a minute is needed because the runs were read later than the snapshot.
 		future := r.snapshot().At.Add(time.Minute)
 		for _, cell := range row.Strip {
 			if cell.Run != nil && (row.Last == nil || cell.Run.Tick.Before(future)) {
@@ -183,7 +187,7 @@ func (r *request) addStrips(rows []scheduleRow) {
 	}
 }
 
-// runOutcome returns the word for a run, which is also the class of its cell.
+// runOutcome returns the word for the outcome of a run, which is also the CSS class of its cell.
 func runOutcome(r queue.ScheduleRun) string {
 	if r.Expired {
 		return "expired"

@@ -8,21 +8,24 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// A search is the parameters payload and meta of a filter. Only the role payload may use them. It
-// makes Redis read every job, so a page searches once, and does not update its list.
+// An operator who knows only an order number can search the payloads and the metadata of jobs, with the filter
+// parameters payload and meta. This needs the role payload, because the matches reveal what jobs contain. A search
+// makes Redis read every job. So the page searches only once, and does not update its list as other pages do.
 
-// search returns these parameters as they were given: a space is a part of the text.
+// search returns the parameters payload and meta. It does not trim them, because a space can be part of the text.
 func (r *request) search() admin.Selection {
 	return admin.Selection{Payload: r.Form.Get("payload"), Meta: where(r.Form["meta"], func(pair string) bool { return pair != "" })}
 }
 
-// selectsAll reports whether an action is for all jobs that match. The list of a search names this
-// field found. It counts only with the search, so that a request without that changes no job.
+// selectsAll reports whether an action is meant for all jobs that match the filter. The list of a search sends the
+// field found instead of all. That field counts only together with the search, so that a request which has lost the
+// search cannot change all jobs.
 func (r *request) selectsAll() bool {
 	return r.value("all") != "" || r.value("found") != "" && r.search().Searches()
 }
 
-// MetaFields returns the values of the filter's fields for metadata. The last one is empty.
+// MetaFields returns the values of the filter's input fields for metadata, followed by an empty field for another
+// pair.
 func (f frame) MetaFields() []string { return append(f.r.search().Meta, "") }
 
 // PayloadText returns the text that the filter looks for in payloads.
@@ -58,7 +61,8 @@ func (f frame) OtherSearches() []searchResult {
 	return where(all, func(o searchResult) bool { return o.URL != own.address("/jobs") })
 }
 
-// reached says how far a list has come that has ended before its page was full.
+// reached returns a sentence that says how far a search has come, if it ran out of time before its page was full.
+// Otherwise it returns "".
 func (l jobList) reached() string {
 	if l.next == "" || len(l.jobs) == jobsPerPage {
 		return ""

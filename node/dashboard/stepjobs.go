@@ -10,6 +10,11 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// The page of a flow shows the first failed jobs of its steps, and the page of a step lists all its jobs. A flow's
+// record counts cancelled jobs as failed. After a cancel, the few real failures could therefore be hidden among
+// thousands of cancelled jobs. So the reading here skips cancelled jobs when it looks for failures, through up to
+// 20 pages of them.
+
 // stepJobs is a page of the jobs of a step.
 type stepJobs struct {
 	Flow string
@@ -21,13 +26,14 @@ type stepJobs struct {
 	MayRetry bool // the page offers to retry the flow
 }
 
-// stepJob is a job in such a page. Its Error is empty unless it says more than Cause.
+// stepJob is one job in stepJobs. Its Error is empty unless it says more than Cause.
 type stepJob struct {
 	flows.Job
 	Cause string // the most telling line of the error
 }
 
-// readStepJobs keeps only what pages show of each job. step comes from view.CancelledApart.
+// readStepJobs reads up to most jobs of a step, starting at the index from. It keeps only what the pages show of
+// each job, because the result is cached. step must come from view.CancelledApart.
 func readStepJobs(ctx context.Context, f *flows.Flow, step flows.StepInfo, onlyFailed bool, from, most int) (stepJobs, error) {
 	page := stepJobs{Flow: f.ID, Step: step}
 	if onlyFailed && step.Failed == 0 {
@@ -65,6 +71,6 @@ func stepJobOf(step flows.StepInfo, j flows.Job) stepJob {
 	return row
 }
 
-// causeLine shortens an error for a row of a list. Of a long line it keeps both ends, because a wrapped error of
-// Go names its cause last.
+// causeLine shortens an error to one line for a list. It keeps both ends of a long line, because a wrapped Go error
+// names its cause last.
 func causeLine(text string) string { return excerpt(jobdata.CutError(queue.ErrorLine(text), 300), 450) }
