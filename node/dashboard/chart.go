@@ -64,7 +64,7 @@ func (r *request) history(q *overview.Queue) historyView {
 }
 
 // waitText says how long jobs have waited for their start, and for what share of the jobs that is true. Normally it
-// names the bound below which 95 % of the waits lie, such as "< 5 s" and "95 %". The last bucket has no upper
+// names the bound below which 95 % of the waits lie, such as "< 10 ms" and "95 %". The last bucket has no upper
 // bound. If the 95 % reach into that bucket, it returns the bucket's lower bound and the share of the jobs in it.
 func waitText(waits historystore.Waits) (wait, share string) {
 	bound, last := waits.Quantile(0.95), len(waits)-1

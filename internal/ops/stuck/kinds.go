@@ -8,8 +8,8 @@ import (
 )
 
 // A job can wait because of a job of another kind, although a worker for its own kind is free. In an ordered group,
-// it may not overtake that job. In other queues, jobs of other kinds at the front can keep claims from reaching it.
-// The explanation must then name the other kind, because the remedy lies there.
+// it may not overtake that job. And many jobs of other kinds at the front of the queue can keep claims from
+// reaching it. The explanation must then name the other kind, because the remedy lies there.
 
 // behindOtherKind returns the finding for a job that may not overtake the next job of its group, if that next job
 // is of another kind. The job then waits for whatever the next job waits for.
