@@ -13,6 +13,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/load"
 	"github.com/kelpiehq/kelpie/chaos/process"
 	"github.com/kelpiehq/kelpie/internal/basics/precisetimer"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -94,7 +95,7 @@ func (o *editor) round(ctx context.Context) error {
 
 // editPayload pads the payload of the job that is due last, if there is one.
 func (o *editor) editPayload(ctx context.Context, op history.Op) error {
-	ids, err := o.rdb.ZRange(ctx, o.space.Store().Key(op.Queue, "delayed"), -1, -1).Result()
+	ids, err := o.rdb.ZRange(ctx, store.Of(o.space).Key(op.Queue, "delayed"), -1, -1).Result()
 	if err != nil || len(ids) == 0 {
 		return err
 	}
@@ -145,7 +146,7 @@ func (o *editor) killAndRepeat(ctx context.Context, e edit) error {
 
 // senders counts the clients that have changed a queue.
 func (o *editor) senders(ctx context.Context, q string) int64 {
-	return o.rdb.HLen(ctx, o.space.Store().Key(q, "senders")).Val()
+	return o.rdb.HLen(ctx, store.Of(o.space).Key(q, "senders")).Val()
 }
 
 // hasBegun reports that a command has taken its first step.
@@ -158,24 +159,24 @@ func (o *editor) hasBegun(ctx context.Context, e edit) bool {
 
 // hasLeft reports that jobs are on their way out of the queue of a command.
 func (o *editor) hasLeft(ctx context.Context, e edit) bool {
-	return o.rdb.HExists(ctx, o.space.Store().Key(e.Queue, "meta"), "transfers").Val()
+	return o.rdb.HExists(ctx, store.Of(o.space).Key(e.Queue, "meta"), "transfers").Val()
 }
 
 // hasArrived reports that jobs on their way have reached the target queue, while the old queue still records their
 // transfer.
 func (o *editor) hasArrived(ctx context.Context, e edit) bool {
-	all, _ := o.space.Store().Transfers(ctx, e.Queue)
+	all, _ := store.Of(o.space).Transfers(ctx, e.Queue)
 	if len(all) == 0 {
 		return false
 	}
 	receipt := all[0].Receipts([]string{all[0].Jobs[0].ID}, "O")[0]
-	return o.rdb.ZScore(ctx, o.space.Store().Key(e.Target, "relayed"), receipt).Err() == nil
+	return o.rdb.ZScore(ctx, store.Of(o.space).Key(e.Target, "relayed"), receipt).Err() == nil
 }
 
 // command runs an edit, and records its start and its end in the history. It kills the process at point, unless
 // point is nil.
 func (o *editor) command(ctx context.Context, e edit, point killPoint) error {
-	now, err := o.space.Store().NowOf(ctx, e.Queue)
+	now, err := store.Of(o.space).NowOf(ctx, e.Queue)
 	if err != nil {
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 	"github.com/kelpiehq/kelpie/chaos/load"
 	"github.com/kelpiehq/kelpie/internal/features/flows"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -134,7 +135,7 @@ func (o *flowOperator) start(ctx context.Context, f load.Flow, call string) (*fl
 // waitForFlows waits until no flow runs.
 func (r *run) waitForFlows(ctx context.Context) {
 	for r.plan.Settings.Work.Flows > 0 && history.Sleep(ctx, 100*time.Millisecond) == nil {
-		if totals, err := flows.Survey(ctx, r.space.Store()); err == nil && totals.Flows[flows.Running] == 0 {
+		if totals, err := flows.Survey(ctx, store.Of(r.space)); err == nil && totals.Flows[flows.Running] == 0 {
 			return
 		}
 	}

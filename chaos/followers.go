@@ -15,6 +15,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/history"
 	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -55,7 +56,7 @@ func (r *run) followOutputs(ctx context.Context) *followers {
 
 func (f *followers) findActive(ctx context.Context, q string) {
 	for known := map[string]bool{}; ; {
-		for _, id := range f.rdb.HKeys(ctx, f.space.Store().Key(q, "active")).Val() {
+		for _, id := range f.rdb.HKeys(ctx, store.Of(f.space).Key(q, "active")).Val() {
 			if !known[id] && (f.soak == nil || strings.HasPrefix(id, evidence.WrittenPrefix)) {
 				known[id] = true
 				node := len(known)

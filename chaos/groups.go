@@ -10,6 +10,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/history"
 	"github.com/kelpiehq/kelpie/chaos/load"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -73,7 +74,7 @@ func (o *groupOperator) change(ctx context.Context) error {
 	case n == 0:
 		return groups.SetDefault(ctx, limit)
 	case n == 1:
-		return o.space.LimitRate(ctx, o.queue, []queue.Rate{{}, {Jobs: 30 + draw(30)}}[draw(2)])
+		return o.space.SetLimits(ctx, o.queue, queue.Limits{Rate: new([]queue.Rate{{}, {Jobs: 30 + draw(30)}}[draw(2)])})
 	case n == 2:
 		return groups.Reset(ctx, name)
 	case n < 6 && o.paused != "":
@@ -91,7 +92,7 @@ func (o *groupOperator) change(ctx context.Context) error {
 func (o *groupOperator) reset(ctx context.Context) error {
 	groups := o.space.Groups(o.queue)
 	err := errors.Join(
-		groups.SetDefault(ctx, queue.GroupLimit{Active: new(0), Rate: &queue.Rate{}}), o.space.LimitRate(ctx, o.queue, queue.Rate{}))
+		groups.SetDefault(ctx, queue.GroupLimit{Active: new(0), Rate: &queue.Rate{}}), o.space.SetLimits(ctx, o.queue, queue.Limits{Rate: &queue.Rate{}}))
 	for _, name := range append(slices.Clone(load.Groups), queue.NoGroup) {
 		err = errors.Join(err, groups.Reset(ctx, name), groups.Resume(ctx, name))
 	}
@@ -100,7 +101,7 @@ func (o *groupOperator) reset(ctx context.Context) error {
 
 // unblock retries each dead head that blocks its group, and removes it if it is dead again.
 func (o *groupOperator) unblock(ctx context.Context) error {
-	blocked, err := o.space.Store().StoppedGroups(ctx, o.queue, queue.GroupBlocked, len(load.Groups))
+	blocked, err := store.Of(o.space).StoppedGroups(ctx, o.queue, queue.GroupBlocked, len(load.Groups))
 	for _, g := range blocked {
 		o.n++
 		op := history.Op{

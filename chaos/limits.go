@@ -46,7 +46,7 @@ func (r *run) awaitQueue(ctx context.Context, name string) bool {
 // a queue that has had a rate lets no worker prefetch until the queue has been empty.
 func (r *run) operateLimits(ctx context.Context, name string) error {
 	limit := func(n int) error { return r.space.Limit(ctx, name, n) }
-	rate := func(n int) error { return r.space.LimitRate(ctx, name, queue.Rate{Jobs: 10 * n}) }
+	rate := func(n int) error { return r.space.SetLimits(ctx, name, queue.Limits{Rate: &queue.Rate{Jobs: 10 * n}}) }
 	end := time.Now().Add(r.plan.Settings.Duration)
 	for i := 0; time.Now().Before(end); i++ {
 		set := limit

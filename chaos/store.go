@@ -18,6 +18,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/lab/machines"
 	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/redisurl"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -110,9 +111,9 @@ func foreignStore(address string) (runRedis, error) {
 	st := runRedis{url: address, topology: "external Redis, no proxies"}
 	u, err := url.Parse(address)
 	if err != nil || u.Scheme != "redis" {
-		return st, queue.CheckURL(address)
+		return st, redisurl.CheckURL(address)
 	}
-	_, addrs, err := queue.Endpoints(address)
+	_, addrs, err := redisurl.Endpoints(address)
 	if err != nil {
 		return st, err
 	}
@@ -131,7 +132,7 @@ func (st *runRedis) through(addr string) string {
 }
 
 // durable describes the persistence settings of Redis, for run.json.
-func (st *runRedis) durable(s queue.Server) string {
+func (st *runRedis) durable(s store.Server) string {
 	switch {
 	case st.failover != nil, st.cluster != nil:
 		return "failover"
@@ -157,7 +158,7 @@ func (o *ownRedis) FlushAll(ctx context.Context) error {
 	_, err := o.run.rdb.TxPipelined(ctx, func(p redis.Pipeliner) error {
 		p.FlushAll(ctx)
 		for _, q := range o.run.logs() {
-			p.HSet(ctx, o.run.space.Store().Key(q, "meta"), "log", "1") // as KeepLog does
+			p.HSet(ctx, store.Of(o.run.space).Key(q, "meta"), "log", "1") // as KeepLog does
 		}
 		return nil
 	})
@@ -176,7 +177,7 @@ func removeKeys(ctx context.Context, address, prefix string) error {
 		return err
 	}
 	defer space.Close()
-	masters, err := store.OnMasters(ctx, space.Store(), func(m *store.Store) (any, error) { return nil, unlinkAll(ctx, rediscluster.Whole(m.Redis), prefix) })
+	masters, err := store.OnMasters(ctx, store.Of(space), func(m *store.Store) (any, error) { return nil, unlinkAll(ctx, rediscluster.Whole(m.Redis), prefix) })
 	for _, m := range masters {
 		err = errors.Join(err, m.Err)
 	}
@@ -215,8 +216,8 @@ func (r *run) waitForKeys(ctx context.Context) {
 	defer cancel()
 	for _, q := range r.plan.Settings.Queues {
 		for ctx.Err() == nil {
-			grouped, err1 := r.rdb.HExists(ctx, r.space.Store().Key(q, "meta"), "grouped").Result()
-			n, err2 := r.rdb.HLen(ctx, r.space.Store().Key(q, "unique")).Result()
+			grouped, err1 := r.rdb.HExists(ctx, store.Of(r.space).Key(q, "meta"), "grouped").Result()
+			n, err2 := r.rdb.HLen(ctx, store.Of(r.space).Key(q, "unique")).Result()
 			if errors.Join(err1, err2) == nil && !grouped && n == 0 {
 				break
 			}

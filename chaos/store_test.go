@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
-	"github.com/kelpiehq/kelpie/queue"
+	"github.com/kelpiehq/kelpie/internal/store"
 )
 
 func TestSomebodysOwnRedisGetsProxiesWhereTheyUnderstandIt(t *testing.T) {
@@ -40,13 +40,13 @@ func TestWhatARedisKeepsIsSaid(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
 		store  runRedis
-		server queue.Server
+		server store.Server
 		want   string
 	}{
-		"a server of the run":                   {runRedis{fsync: "always"}, queue.Server{}, "appendfsync always"},
-		"somebody's, with an AOF":               {runRedis{}, queue.Server{AOF: true, Fsync: "everysec"}, "appendfsync everysec"},
-		"somebody's, without one":               {runRedis{}, queue.Server{Fsync: "everysec"}, "no append-only file"},
-		"one that does not let itself be asked": {runRedis{}, queue.Server{AOF: true}, "unknown"},
+		"a server of the run":                   {runRedis{fsync: "always"}, store.Server{}, "appendfsync always"},
+		"somebody's, with an AOF":               {runRedis{}, store.Server{AOF: true, Fsync: "everysec"}, "appendfsync everysec"},
+		"somebody's, without one":               {runRedis{}, store.Server{Fsync: "everysec"}, "no append-only file"},
+		"one that does not let itself be asked": {runRedis{}, store.Server{AOF: true}, "unknown"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/lab/aged"
+	"github.com/kelpiehq/kelpie/internal/store/redisurl"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -32,7 +33,7 @@ func BenchmarkDrain100(b *testing.B) {
 }
 
 func drainRate(b *testing.B, url string, jobs int) float64 {
-	o, err := queue.ParseURL(url)
+	o, err := redisurl.ParseURL(url)
 	if err != nil {
 		b.Fatal(err)
 	}

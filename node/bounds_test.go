@@ -267,7 +267,7 @@ func TestBlameAWorkerCountsAgainAfterItsPause(t *testing.T) {
 		wantCount := func(want int) {
 			t.Helper()
 			pass(12 * time.Second)
-			if got := testkit.Must(breakerstore.Of(f.client.Store()).WorkersOfKind(t.Context(), "default", "raw")); len(got) != want {
+			if got := testkit.Must(breakerstore.Of(f.client).WorkersOfKind(t.Context(), "default", "raw")); len(got) != want {
 				t.Errorf("the workers are %v, want %d", got, want)
 			}
 		}

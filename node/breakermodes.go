@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/ops/notifier"
-	"github.com/kelpiehq/kelpie/queue"
 )
 
 // BreakerMode sets when a node or pull worker may pause a kind whose jobs keep failing there. See
@@ -52,7 +52,7 @@ func (m breakerModes) texts() map[string]string {
 func (c Config) checkBreaker(e *ConfigError) {
 	for _, kind := range slices.Sorted(maps.Keys(c.Breaker)) {
 		if kind != jobdata.AnyKind {
-			e.check("Breaker", queue.CheckName("breaker of kind", kind))
+			e.check("Breaker", jobdata.CheckName("breaker of kind", kind))
 		}
 		switch mode := c.Breaker[kind]; {
 		case mode != BreakerHalf && mode != BreakerAll && mode != BreakerOff:
@@ -66,7 +66,7 @@ func (c Config) checkBreaker(e *ConfigError) {
 // unservedBreakers reports each kind in Breaker that cannot run on this node, because its name is probably
 // misspelt. It reports nothing if the node may serve pull workers, because their kinds are not known in
 // advance.
-func (c Config) unservedBreakers(e *ConfigError, handlers map[string]queue.Handler) {
+func (c Config) unservedBreakers(e *ConfigError, handlers map[string]jobrun.Handler) {
 	if c.Workers == NoWorkers || c.HTTPTokens != "" || c.HTTPOpen {
 		return
 	}

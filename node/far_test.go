@@ -16,6 +16,8 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/basics/netio"
 	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/node/internal/pacing"
 	"github.com/kelpiehq/kelpie/node/internal/waits"
@@ -194,7 +196,7 @@ func TestJobsTakenAheadGoBackWhenWorkMustStop(t *testing.T) {
 	t.Parallel()
 	for name, stop := range map[string]func(*testFleet, *started){
 		"a pause": func(f *testFleet, _ *started) { testkit.Check(f.t, f.client.Pause(f.t.Context(), "default")) },
-		"a drain": func(f *testFleet, n *started) { f.mark(n.cfg.Name, f.client.DrainNodes) },
+		"a drain": func(f *testFleet, n *started) { f.mark(n.cfg.Name, nodestore.Of(f.client).DrainNodes) },
 		"a stop":  func(f *testFleet, n *started) { testkit.Check(f.t, n.stop()) },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -281,7 +283,7 @@ func TestALostSessionLeavesNoJobAheadInThePool(t *testing.T) {
 		var s sleeper
 		f.enqueueSleeps(1500, shortJob, queue.JobOptions{})
 		n := f.addSleeper(&s, far, func(c *Config) { c.Strict = true })
-		testkit.Check(t, rediscluster.Whole(f.client.Store().Redis).FlushAll(t.Context()).Err())
+		testkit.Check(t, rediscluster.Whole(store.Of(f.client).Redis).FlushAll(t.Context()).Err())
 		pass(5 * time.Second)
 		f.enqueueSleeps(1, 0, queue.JobOptions{Queue: f.queues[1].Name})
 		pass(time.Second)

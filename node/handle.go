@@ -7,7 +7,10 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -34,7 +37,7 @@ import (
 // call after the start works, but logs a warning, because the node may already have postponed jobs of the kind
 // for lack of a handler.
 func Handle[In any](n *Node, kind queue.Kind[In], h func(context.Context, *queue.Job[In]) error) {
-	register(n, kind, kind.Handler(h), nilHandler(h == nil))
+	register(n, kind, queuecontrol.Handler(h), nilHandler(h == nil))
 }
 
 func nilHandler(isNil bool) error {
@@ -46,7 +49,7 @@ func nilHandler(isNil bool) error {
 
 // register adds the handler of a kind. faults lists the mistakes that the caller has found in its own
 // arguments. Elements that are nil are ignored.
-func register[In any](n *Node, kind queue.Kind[In], h queue.Handler, faults ...error) {
+func register[In any](n *Node, kind queue.Kind[In], h jobrun.Handler, faults ...error) {
 	n.changing.Lock()
 	defer n.changing.Unlock()
 	name := kind.Name()
@@ -56,7 +59,7 @@ func register[In any](n *Node, kind queue.Kind[In], h queue.Handler, faults ...e
 	definition, err := definitionOf(name, kind.Options())
 	faults = append(faults, err)
 	var texts []string
-	if err := queue.CheckName("kind", name); err != nil {
+	if err := jobdata.CheckName("kind", name); err != nil {
 		texts = append(texts, err.Error())
 	}
 	for _, fault := range faults {
@@ -92,22 +95,22 @@ func (n *Node) reportFaults(isLate bool, texts ...string) {
 	}
 }
 
-func (n *Node) handle(kind string, h queue.Handler) {
-	n.handlers.Replace(n.handlers.With(map[string]queue.Handler{kind: n.wrap(h)}))
+func (n *Node) handle(kind string, h jobrun.Handler) {
+	n.handlers.Replace(n.handlers.With(map[string]jobrun.Handler{kind: n.wrap(h)}))
 }
 
 // wrap adds the middleware to h. Before each attempt, the returned handler also stores the options that the job
 // has got from its kind's definition, and gives the job access to the clock of Redis. Afterwards it lets an
 // unreadable job wait for another release.
-func (n *Node) wrap(h queue.Handler) queue.Handler {
+func (n *Node) wrap(h jobrun.Handler) jobrun.Handler {
 	h = jobrun.Chain(h, n.cfg.Middleware)
-	return func(ctx context.Context, c *queue.Claim) error {
+	return func(ctx context.Context, c *jobrun.Claim) error {
 		if jobrun.NeedsDefinition(c) {
 			if err := n.storeDefinition(ctx, c); err != nil {
 				return err
 			}
 		}
-		c.SetClock(n.redis.Data.Store())
+		c.SetClock(store.Of(n.redis.Data))
 		err := h(ctx, c)
 		if err != nil && jobrun.IsUnreadable(err) {
 			return n.releases.PutOff(ctx, c, err)

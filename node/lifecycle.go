@@ -10,6 +10,7 @@ import (
 	childprocess "github.com/kelpiehq/kelpie/internal/basics/child"
 	"github.com/kelpiehq/kelpie/internal/basics/cmdnode"
 	"github.com/kelpiehq/kelpie/internal/basics/logbridge"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/node/internal/lifecycle"
 	"github.com/kelpiehq/kelpie/node/internal/session"
 )
@@ -114,7 +115,7 @@ func (n *Node) Stop(ctx context.Context) error {
 
 // pingRedis makes a small call that every node has the right to make.
 func (n *Node) pingRedis(ctx context.Context) error {
-	_, _, err := n.redis.Control.Store().LastBeat(ctx, n.cfg.Name)
+	_, _, err := store.Of(n.redis.Control).LastBeat(ctx, n.cfg.Name)
 	return err
 }
 

@@ -15,6 +15,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/basics/cmdnode"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/internal/testkit/virtual"
 	"github.com/kelpiehq/kelpie/node/internal/waits"
@@ -265,7 +266,7 @@ func TestHandlersAndRelaysAfterTheStart(t *testing.T) {
 		Handle(n.Node, queue.Define[[]byte]("once", oneAttempt), func(context.Context, *queue.Job[[]byte]) error { return errDiskFull })
 		HandleMany(n.Node, queue.Define[[]byte]("rows"), Many{Size: 2}, func(context.Context, []*queue.Job[[]byte]) error { return nil })
 		relayRuns := make(chan struct{})
-		relay := newFakeRelay(queue.OutboxInfo{Name: "shop"}, func(ctx context.Context) error { close(relayRuns); <-ctx.Done(); return nil })
+		relay := newFakeRelay(nodestore.OutboxInfo{Name: "shop"}, func(ctx context.Context) error { close(relayRuns); <-ctx.Done(); return nil })
 		n.AddRelay(relay)
 		<-relayRuns
 

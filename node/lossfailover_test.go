@@ -7,6 +7,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/redisurl"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -26,12 +28,12 @@ func TestAFailoverIsALossOnlyIfJobsChange(t *testing.T) {
 	worked.do(work{})
 	eventually(t, patience, "the job has run", func() bool { return worked.completed() == 1 })
 	testkit.Must(testkit.Must(wrote.both[0].Client()).Enqueue(ctx, later))
-	_, addrs, _ := queue.Endpoints(servers.URL())
+	_, addrs, _ := redisurl.Endpoints(servers.URL())
 	first := redis.NewSentinelClient(&redis.Options{Addr: addrs[0]})
 	defer first.Close()
 	eventually(t, patience, "the failover begins", func() bool { return first.Failover(ctx, "mymaster").Err() == nil })
 
-	isRecorded := func(w *lossWatchers) bool { all, _ := w.client.Store().Losses(ctx); return len(all) == 1 }
+	isRecorded := func(w *lossWatchers) bool { all, _ := store.Of(w.client).Losses(ctx); return len(all) == 1 }
 	eventually(t, patience, "a steady producer raises the problem", func() bool {
 		_, _ = direct.client.Enqueue(ctx, later) // it may fail in the failover
 		return isRecorded(direct)
@@ -41,7 +43,7 @@ func TestAFailoverIsALossOnlyIfJobsChange(t *testing.T) {
 	eventually(t, patience, "idle nodes only log", func() bool { return strings.Count(idle.log.String(), "no job was seen to change") == 2 })
 	idle.expect("after the failover", 1, 0, 0)
 
-	key := idle.client.Store().Keys.Shared("markers")
+	key := store.Of(idle.client).Keys.Shared("markers")
 	markers := idle.rdb.ZRangeWithScores(ctx, key, 0, -1).Val()
 	idle.expect("before the step back", 1, 0, 0)
 	testkit.Check(t, idle.rdb.ZAdd(ctx, key, markers...).Err())

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -17,7 +18,7 @@ import (
 // neverCompleted returns OthersDoBetter for each listed taker.
 func (m *team) neverCompleted() map[string]bool {
 	listed := map[string]bool{}
-	for _, n := range testkit.Must(m.client.Nodes(m.t.Context())) {
+	for _, n := range testkit.Must(nodestore.Of(m.client).Nodes(m.t.Context())) {
 		for _, k := range n.NeverCompleted {
 			name, _, _ := strings.Cut(cmp.Or(k.Worker, n.Name), ":")
 			listed[name] = listed[name] || k.OthersDoBetter
@@ -82,7 +83,7 @@ func TestNeverCompletedShowsABadHandlerAfterAReload(t *testing.T) {
 		a, _ := start("a"), start("b")
 		reload := func(result error) {
 			handler := func(context.Context, *jobrun.Claim) error { return result }
-			testkit.Check(f.t, a.reload(a.cfg.Settings(), map[string]queue.Handler{raw.Name(): handler}))
+			testkit.Check(f.t, a.reload(a.cfg.Settings(), map[string]jobrun.Handler{raw.Name(): handler}))
 		}
 		m.trickle("any")
 		reload(errDiskFull)

@@ -12,9 +12,11 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/kelpiehq/kelpie/internal/features/pull"
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/node/internal/waits"
 	"github.com/kelpiehq/kelpie/queue"
@@ -118,7 +120,7 @@ func (r *harmRun) prepare(p *takerProcess) {
 	if p.state == isLeaving {
 		p.leaves.Store(true)
 		if !p.isWorker {
-			r.mark(string(p.id), r.client.DrainNodes)
+			r.mark(string(p.id), nodestore.Of(r.client).DrainNodes)
 		}
 	}
 }
@@ -248,7 +250,7 @@ func (a *leasedAttempt) Timing() jobrun.Timing {
 func (a *leasedAttempt) Renew()      { waits.Notify(a.renew) }
 func (a *leasedAttempt) Warn(string) {}
 
-func (r *harmRun) runLeased(p *takerProcess, service pull.Service, leased *queue.Claim) {
+func (r *harmRun) runLeased(p *takerProcess, service pull.Service, leased *jobrun.Claim) {
 	ctx, cancel := context.WithCancelCause(p.life)
 	defer cancel(nil)
 	c, lease := jobrun.Resumed(leased), pull.LeaseOf(leased)
@@ -257,7 +259,7 @@ func (r *harmRun) runLeased(p *takerProcess, service pull.Service, leased *queue
 	c.Payload = leased.Payload
 	jobrun.SetRunner(c, a)
 	ended, beat := make(chan error, 1), time.Tick(workerLease*3/4)
-	go c.Run(ctx, stepsKind.Handler(r.handlerOf(p)), func(err error) { ended <- err })
+	go c.Run(ctx, queuecontrol.Handler(r.handlerOf(p)), func(err error) { ended <- err })
 	for timeout := time.NewTimer(c.Timeout); ; {
 		select {
 		case err := <-ended:

@@ -103,7 +103,7 @@ func (w *waitJudge) judgeHolds(waiting []queue.Record) {
 			continue
 		}
 		if rows[j.Kind] == nil {
-			rows[j.Kind] = testkit.Must(breakerstore.Of(w.client.Store()).AllStreaks(w.t.Context(), j.Kind))
+			rows[j.Kind] = testkit.Must(breakerstore.Of(w.client).AllStreaks(w.t.Context(), j.Kind))
 		}
 		for _, p := range live {
 			for _, most := range boundsBeside(p, live, rows[j.Kind]) {

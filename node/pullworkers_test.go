@@ -7,6 +7,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/features/pull"
 	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/breakerstore"
 	"github.com/kelpiehq/kelpie/internal/testkit/testpull"
@@ -31,7 +32,7 @@ func TestPullAWorkerHoldsOneSuspectOverAllQueuesAndNodes(t *testing.T) {
 				t.Fatalf("the worker got %+v", got[0].Info)
 			}
 		}
-		wantOnly := func(n *started, worker, name, id string) *queue.Claim {
+		wantOnly := func(n *started, worker, name, id string) *jobrun.Claim {
 			t.Helper()
 			got := n.Lease(t, testpull.PollOf(worker, name, time.Hour))
 			if len(got) != 1 || got[0].ID != id {
@@ -97,7 +98,7 @@ func TestPullEachLeaseOfAWorkerHasItsOwnFate(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {
 		h := newTestCluster(t)
 		a, b := h.gateway("a"), h.gateway("b")
-		next := func(n *started, o queue.JobOptions, silence time.Duration) *queue.Claim {
+		next := func(n *started, o queue.JobOptions, silence time.Duration) *jobrun.Claim {
 			h.enqueue("thumb", "1", o)
 			return n.Lease(t, testpull.PollOf("w", "default", silence))[0]
 		}
@@ -116,7 +117,7 @@ func TestPullEachLeaseOfAWorkerHasItsOwnFate(t *testing.T) {
 		eventually(t, patience, "the attempt times out", func() bool { return h.job(late.ID).State == queue.Dead })
 
 		var beats []pull.Heartbeat
-		for _, c := range []*queue.Claim{first, silent, again, cancelled, late} {
+		for _, c := range []*jobrun.Claim{first, silent, again, cancelled, late} {
 			beats = append(beats, pull.Heartbeat{Lease: pull.LeaseOf(c)})
 		}
 		if acks, err := b.sessions.Leases().Heartbeat(t.Context(), beats); string(acks) != "OSOXS" {
@@ -162,7 +163,7 @@ func TestPullWorkersAreShownWithTheirJobs(t *testing.T) {
 		}
 		shows := func(jobs int) func() bool {
 			return func() bool {
-				got, _ := breakerstore.Of(h.client.Store()).Workers(t.Context(), "default")
+				got, _ := breakerstore.Of(h.client).Workers(t.Context(), "default")
 				return slices.EqualFunc(got, []breakerstore.Worker{{Name: "idle"}, {Name: name, Jobs: jobs}}, func(got, want breakerstore.Worker) bool {
 					return got.Name == want.Name && got.Jobs == want.Jobs && time.Since(got.LastCall).Abs() < time.Hour
 				})

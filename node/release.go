@@ -5,14 +5,16 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/basics/cmdnode"
 	"github.com/kelpiehq/kelpie/internal/basics/jsonshape"
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/node/internal/releases"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
 // readerOf returns what decodes the payloads of a kind as its handler does.
 func readerOf[In any](kind queue.Kind[In]) releases.Reader {
-	decodeOnly := kind.Handler(func(context.Context, *queue.Job[In]) error { return nil })
-	return releases.Reader{Type: jsonshape.Of[In](), Read: func(c *queue.Claim) error { return decodeOnly(context.Background(), c) }}
+	decodeOnly := queuecontrol.Handler(func(context.Context, *queue.Job[In]) error { return nil })
+	return releases.Reader{Type: jsonshape.Of[In](), Read: func(c *jobrun.Claim) error { return decodeOnly(context.Background(), c) }}
 }
 
 func (n *Node) releaseEnv() releases.Env {

@@ -15,6 +15,8 @@ import (
 	"github.com/kelpiehq/kelpie/internal/features/pull"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/ops/stuck"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/kelpiehq/kelpie/queue/flow"
@@ -62,7 +64,7 @@ func deploy[In any](d *deployment, name, program, kind string) *started {
 }
 
 // unreadable returns what all nodes report.
-func (d *deployment) unreadable() (all []queue.UnreadableJobsInfo) {
+func (d *deployment) unreadable() (all []nodestore.UnreadableJobsInfo) {
 	for _, n := range d.nodes() {
 		all = append(all, n.Unreadable...)
 	}
@@ -132,7 +134,7 @@ func TestTheWaitForAReleaseEnds(t *testing.T) {
 		if job := d.job(expiring); job.State != queue.Dead {
 			t.Errorf("a job that expires is %s after over half of its time", job.State)
 		}
-		s := d.client.Store()
+		s := store.Of(d.client)
 		dayAgo := time.Now().Add(-24 * time.Hour).UnixMilli()
 		s.Redis.HSet(t.Context(), s.Key("default", "tries"), aged, fmt.Sprintf("0 0 03 1\n%d 1 a undecodable \"old\"", dayAgo))
 		pass(3 * time.Second)
@@ -237,7 +239,7 @@ func TestAReleaseFindsJobsThatWouldLoseTheirOnlyHandler(t *testing.T) {
 func TestAJobThatAPullWorkerCannotReadWaitsOnlyDuringADeploy(t *testing.T) {
 	inDeployment(t, func(t *testing.T, d *deployment) {
 		d.add(1, withoutWorkers)
-		leases, ctx, s := d.all[0].sessions.Leases(), t.Context(), d.client.Store()
+		leases, ctx, s := d.all[0].sessions.Leases(), t.Context(), store.Of(d.client)
 		refuse := func(worker string) queue.State {
 			t.Helper()
 			r := pull.Request{Queues: []string{"default"}, Kinds: []string{"hook"}, Max: 1, Wait: patience, Silence: time.Minute, Worker: worker}

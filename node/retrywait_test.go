@@ -86,7 +86,7 @@ func inShop(t *testing.T, way string, mode BreakerMode, test func(*testing.T, *s
 		s.enqueueRaw(30, "good", queue.JobOptions{})
 		pass(3 * time.Second)
 		eventually(t, time.Minute, "the history in Redis has a completion", func() bool {
-			runs, _, err := historystore.Of(s.client.Store()).Runs(t.Context(), "default", "raw")
+			runs, _, err := historystore.Of(s.client).Runs(t.Context(), "default", "raw")
 			return err == nil && runs.NewestStart != 0
 		})
 		test(t, s)
@@ -201,7 +201,7 @@ func TestARetryThatIsPutOffSpendsNoTokenOfARate(t *testing.T) {
 	testkit.Slow(t)
 	t.Parallel()
 	inShop(t, "handlers", BreakerHalf, func(t *testing.T, s *shop) {
-		testkit.Check(t, s.client.LimitRate(t.Context(), "default", queue.Rate{Jobs: 5, Per: time.Second}))
+		testkit.Check(t, s.client.SetLimits(t.Context(), "default", queue.Limits{Rate: &queue.Rate{Jobs: 5, Per: time.Second}}))
 		s.isDown.Store(true)
 		s.enqueueRaw(50, "good", queue.JobOptions{})
 		pass(30 * time.Second)

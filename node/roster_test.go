@@ -5,10 +5,11 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/features/pull"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/internal/testkit/virtual"
-	"github.com/kelpiehq/kelpie/queue"
 )
 
 func TestAFullWorkerStaysListedThroughTheStopOfItsNode(t *testing.T) {
@@ -17,7 +18,7 @@ func TestAFullWorkerStaysListedThroughTheStopOfItsNode(t *testing.T) {
 	virtual.Only(t, func(t *testing.T) {
 		h := newTestCluster(t)
 		a, b := h.gateway("a"), h.gateway("b")
-		var claims []*queue.Claim
+		var claims []*jobrun.Claim
 		for _, n := range []*started{a, a, b} {
 			h.enqueue("thumb", "1")
 			claims = append(claims, n.Lease(t, func(r *pull.Request) {
@@ -32,7 +33,7 @@ func TestAFullWorkerStaysListedThroughTheStopOfItsNode(t *testing.T) {
 				}
 				pass(time.Second)
 			}
-			workers := view.PullWorkers(testkit.Must(h.client.Nodes(t.Context())))
+			workers := view.PullWorkers(testkit.Must(nodestore.Of(h.client).Nodes(t.Context())))
 			if got := view.WorkersText(workers); got != text || len(workers) > 0 && workers[0].LastCallAge() > 3*time.Second {
 				t.Errorf("%s: %s: %+v", when, got, workers)
 			}

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/internal/testkit/testpull"
 	"github.com/kelpiehq/kelpie/internal/testkit/virtual"
@@ -49,8 +50,8 @@ func TestAFlowIsScannedAfterTheClockWasSetBack(t *testing.T) {
 		h := newTestCluster(t)
 		h.trio(order{})
 		testkit.Must(flow.Start(t.Context(), h.client, flow.Flow{Steps: []flow.Step{flow.Job("a", workKind, work{}, queue.JobOptions{Queue: "other"})}}))
-		eventually(t, patience, "its job waits", func() bool { return h.rdb.HLen(t.Context(), h.client.Store().Key("other", "jobs")).Val() == 1 })
-		testkit.Check(t, h.rdb.Del(t.Context(), h.client.Store().Key("other", "jobs"), h.client.Store().Key("other", "fifo")).Err())
+		eventually(t, patience, "its job waits", func() bool { return h.rdb.HLen(t.Context(), store.Of(h.client).Key("other", "jobs")).Val() == 1 })
+		testkit.Check(t, h.rdb.Del(t.Context(), store.Of(h.client).Key("other", "jobs"), store.Of(h.client).Key("other", "fifo")).Err())
 		redisclock.Jump(-back)
 		pass(afterSetBack)
 		if got := h.queue("other").Waiting; got != 1 {

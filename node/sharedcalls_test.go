@@ -66,7 +66,7 @@ func (d drain) run(workers int, handle func(*queue.Job[[]byte])) (scripts, secon
 	defer stop()
 	ended := make(chan error, 1)
 	go func() { ended <- n.Run(ctx) }()
-	keys := d.client.Store().Keys.List(queue.DefaultQueue, []string{"fifo", "waiting", "active"})
+	keys := store.Of(d.client).Keys.List(queue.DefaultQueue, []string{"fifo", "waiting", "active"})
 	testkit.Eventually(d.t, "no job is open", func() bool { return testkit.Must(d.rdb.Exists(ctx, keys...).Result()) == 0 })
 	scripts, seconds = d.sum(scriptCalls)-scripts, d.sum(cpu)-seconds
 	stop()
@@ -84,7 +84,7 @@ func TestJobsShareTheCallsForTheirOutput(t *testing.T) {
 		t.Errorf("%d jobs with a line of output need %v scripts", len(ids), scripts)
 	}
 	for _, id := range ids {
-		out := testkit.Must(d.client.Store().ReadOutput(t.Context(), queue.DefaultQueue, id, store.OutputQuery{}))
+		out := testkit.Must(store.Of(d.client).ReadOutput(t.Context(), queue.DefaultQueue, id, store.OutputQuery{}))
 		if got := out.Displayed(); got != fmt.Sprintf("%-99s\n", id) || !out.HasEnded() {
 			t.Fatalf("job %s is %s, with the output %q", id, out.State, got)
 		}

@@ -38,7 +38,7 @@ func (r *run) judge(t *testing.T, settled bool) string {
 	model := life.New(r.plan.workers)
 	var text strings.Builder
 	for _, q := range []string{life.Cluster, queue.DefaultQueue} {
-		entries, err := space.Store().ReadLog(context.Background(), q, 0, 100_000)
+		entries, err := store.Of(space).ReadLog(context.Background(), q, 0, 100_000)
 		if err != nil {
 			r.violated("the log cannot be read: %v", err)
 			return ""

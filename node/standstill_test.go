@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/internal/testkit/virtual"
 	"github.com/kelpiehq/kelpie/queue"
@@ -66,13 +67,13 @@ func withOneNode(t *testing.T, handle func(context.Context, *queue.Job[[]byte]) 
 
 func TestADrainedQueueIsAProblemUntilItsNodeIsResumed(t *testing.T) {
 	withOneNode(t, func(context.Context, *queue.Job[[]byte]) error { return nil }, func(h *testCluster) {
-		h.mark("vm1", h.client.DrainNodes)
+		h.mark("vm1", nodestore.Of(h.client).DrainNodes)
 		pass(10 * time.Second)
 		h.enqueueRaw(40, "x", queue.JobOptions{})
 		h.wantNoProblem(40 * time.Second)
 		pass(25 * time.Second)
 		h.wantProblem(6*time.Minute, "unserved:default", "kelpie nodes resume vm1")
-		h.mark("vm1", h.client.ResumeNodes)
+		h.mark("vm1", nodestore.Of(h.client).ResumeNodes)
 		h.awaitCompleted(40)
 		h.wantNoProblem(0)
 	})

@@ -42,9 +42,11 @@ func TestAClaimAheadStopsAtTheFirstJobThatMustNotWait(t *testing.T) {
 		"one attempt of the same kind":        {sameKind(JobOptions{MaxAttempts: 1}), "a1 a2"},
 		"a kind that must not wait":           {func(s *space) { s.stores("once1") }, "a1 a2"},
 		"a limit":                             {func(s *space) { s.ok(s.c.Limit(s.ctx, q, 100)) }, "a1"},
-		"a rate":                              {func(s *space) { s.ok(s.c.LimitRate(s.ctx, q, Rate{Jobs: 100, Per: time.Second, Burst: 100})) }, "a1"},
-		"a group":                             {third(JobOptions{Group: "g", Priority: Priority(0)}), "a1"},
-		"a pause":                             {func(s *space) { s.ok(s.c.Pause(s.ctx, q)) }, ""},
+		"a rate": {func(s *space) {
+			s.ok(s.c.SetLimits(s.ctx, q, Limits{Rate: &Rate{Jobs: 100, Per: time.Second, Burst: 100}}))
+		}, "a1"},
+		"a group": {third(JobOptions{Group: "g", Priority: Priority(0)}), "a1"},
+		"a pause": {func(s *space) { s.ok(s.c.Pause(s.ctx, q)) }, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			both(t, func(t *testing.T, s *space) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
+	"github.com/kelpiehq/kelpie/internal/store"
 )
 
 func randomRecord(random *rand.Rand) string {
@@ -39,7 +40,7 @@ func TestRedisAndGoAgreeOnWhichJobsATakerLeaves(t *testing.T) {
 					records[id] = randomRecord(random)
 				}
 				s.ok(s.rdb.HSet(s.ctx, s.key("tries"), records).Err())
-				claims, err := jobrun.Resume(s.ctx, s.c.Store(), q, all, all)
+				claims, err := jobrun.Resume(s.ctx, store.Of(s.c), q, all, all)
 				s.ok(err)
 				left := map[bool][]string{}
 				for _, c := range claims {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/rules/errorcause"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -59,7 +60,7 @@ func Await[Out any](ctx context.Context, c *Client, id string) (out Out, err err
 	switch err = r.failure(); {
 	case err != nil:
 	case len(r.Result) > 0:
-		if err = decode(r.Result, &out); err != nil {
+		if err = jobdata.DecodePayload(r.Result, &out); err != nil {
 			err = fmt.Errorf("result cannot be decoded: %w%w", err, jobdata.BadInput)
 		}
 	case jobdata.WhyNotKept(r.Log) != "":
@@ -74,7 +75,7 @@ func (r *Record) failure() error {
 	case r.State == Cancelled:
 		return ErrCancelled
 	case r.State == Dead && len(r.Errors) > 0:
-		return fmt.Errorf("%w: %s", ErrDead, ErrorLine(r.Errors[0].Error))
+		return fmt.Errorf("%w: %s", ErrDead, errorcause.Line(r.Errors[0].Error))
 	case r.State == Dead:
 		return ErrDead
 	}
@@ -91,7 +92,7 @@ func (r *Record) failure() error {
 // It returns ErrNoJob if the job never existed, was removed, or has ended and is not kept. If ctx ends first, the
 // error wraps the error of ctx.
 func (c *Client) Wait(ctx context.Context, queue, id string) (Record, error) {
-	if err := cmp.Or(CheckName("queue", queue), CheckID(id)); err != nil {
+	if err := cmp.Or(jobdata.CheckName("queue", queue), jobdata.CheckID(id)); err != nil {
 		return Record{}, err
 	}
 	var r Record
@@ -201,7 +202,7 @@ func (c *Client) Ends(ctx context.Context, queue string) iter.Seq2[End, error] {
 }
 
 func (c *Client) yieldEnds(ctx context.Context, queue string, yield func(End, error) bool) error {
-	if err := CheckName("queue", queue); err != nil {
+	if err := jobdata.CheckName("queue", queue); err != nil {
 		return err
 	}
 	if err := c.store.CheckStreams(ctx); err != nil {

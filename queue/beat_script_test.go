@@ -10,6 +10,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 )
 
@@ -37,7 +38,7 @@ func TestABeatSaysNowAndShowsTheSweeper(t *testing.T) {
 		if b.Holder != "web-1" || b.Pulse != noon.UnixMilli() || len(b.All) != 2 || b.All["db-1"] != s.now.UnixMilli() {
 			t.Errorf("with a sweeper: %+v", b)
 		}
-		nodes, err := s.c.Nodes(s.ctx)
+		nodes, err := nodestore.Of(s.c).Nodes(s.ctx)
 		s.ok(err)
 		if len(nodes) != 2 || nodes[0].Name != "db" || nodes[1].Name != "web" || nodes[1].Workers != 7 || !nodes[1].Sweeper || nodes[1].Epoch != epoch ||
 			nodes[1].HeartbeatAge != 500*time.Millisecond || nodes[0].Sweeper {
@@ -68,7 +69,7 @@ func TestACondemnedSessionNeverComesBack(t *testing.T) {
 		want("nobody", seen, store.Absent)
 		want("web-1", seen+1, store.Done)
 		want("web-1", seen+1, store.Absent)
-		if _, err := s.c.store.Heartbeat(s.ctx, store.Heartbeat{Session: "web-1", Info: []byte(`{}`)}); !errors.Is(err, ErrGone) {
+		if _, err := s.c.store.Heartbeat(s.ctx, store.Heartbeat{Session: "web-1", Info: []byte(`{}`)}); !errors.Is(err, jobdata.ErrGone) {
 			t.Errorf("its next beat: %v", err)
 		}
 		if got, _, err := sweepstore.Of(s.c.store).Sessions(s.ctx); len(got) != 0 || err != nil || s.rdb.HLen(s.ctx, s.c.store.Keys.Shared("nodes")).Val() != 0 {
@@ -106,7 +107,7 @@ func TestByeCondemnsTheSessionItself(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		s.beat(store.Heartbeat{Session: "web-1", Info: []byte(`{}`)})
 		s.beat(store.Heartbeat{Session: "web-1", Bye: true})
-		if _, err := s.c.store.Heartbeat(s.ctx, store.Heartbeat{Session: "web-1"}); !errors.Is(err, ErrGone) {
+		if _, err := s.c.store.Heartbeat(s.ctx, store.Heartbeat{Session: "web-1"}); !errors.Is(err, jobdata.ErrGone) {
 			t.Errorf("after bye: %v", err)
 		}
 		if _, got, _ := sweepstore.Of(s.c.store).Sessions(s.ctx); len(got) != 1 {
@@ -188,7 +189,7 @@ func TestAMarkToDrainLivesAsLongAsItsSession(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		marks := func() (names []string) {
 			for _, f := range s.rdb.HKeys(s.ctx, s.c.store.Keys.Shared("meta")).Val() {
-				if session, ok := strings.CutPrefix(f, drainMark); ok {
+				if session, ok := strings.CutPrefix(f, "drain "); ok {
 					names = append(names, session)
 				}
 			}
@@ -200,8 +201,8 @@ func TestAMarkToDrainLivesAsLongAsItsSession(t *testing.T) {
 				t.Errorf("%s shall drain from the start", name)
 			}
 		}
-		s.ok(s.c.DrainNodes(s.ctx, "a-1", "b-1", "c-1", "gone-1"))
-		s.ok(s.c.ResumeNodes(s.ctx, "c-1", "nobody-1"))
+		s.ok(nodestore.Of(s.c).DrainNodes(s.ctx, "a-1", "b-1", "c-1", "gone-1"))
+		s.ok(nodestore.Of(s.c).ResumeNodes(s.ctx, "c-1", "nobody-1"))
 		for name, want := range map[string]bool{"a-1": true, "b-1": true, "c-1": false} {
 			if got := s.beat(store.Heartbeat{Session: name, Drained: true}).Drain; got != want {
 				t.Errorf("%s shall drain: %v", name, got)
@@ -233,7 +234,7 @@ func TestANodeStaysDrainedWhereRedisDoesNotKnowItsSession(t *testing.T) {
 		if !s.beat(store.Heartbeat{Session: "a-2", Info: []byte("{}"), Drained: true}).Drain {
 			t.Error("a drained node takes jobs once Redis has lost its data")
 		}
-		s.ok(s.c.ResumeNodes(s.ctx, "a-2"))
+		s.ok(nodestore.Of(s.c).ResumeNodes(s.ctx, "a-2"))
 		if s.beat(store.Heartbeat{Session: "a-2", Drained: true}).Drain {
 			t.Error("it stays drained when it is told to go on")
 		}
@@ -251,7 +252,7 @@ func TestAForeignValueInTheLockIsNobodysLock(t *testing.T) {
 		if b := s.beat(store.Heartbeat{Session: "n-1"}); b.Lock != "" { // a beat must go on
 			t.Errorf("lock %q", b.Lock)
 		}
-		if got, err := s.c.Nodes(s.ctx); len(got) != 1 || err != nil {
+		if got, err := nodestore.Of(s.c).Nodes(s.ctx); len(got) != 1 || err != nil {
 			t.Errorf("nodes %v, %v", got, err)
 		}
 	})

@@ -15,6 +15,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/lab/aged"
+	"github.com/kelpiehq/kelpie/internal/store/redisurl"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -89,7 +90,7 @@ func BenchmarkEnqueueAll(b *testing.B) {
 // flight carried, and what a job costs the client and Redis in µs of CPU.
 func enqueueRates(b *testing.B, round func(b *testing.B, c *queue.Client)) {
 	server := redistest.Dedicated(b)
-	o, err := queue.ParseURL(server.URL())
+	o, err := redisurl.ParseURL(server.URL())
 	if err != nil {
 		b.Fatal(err)
 	}

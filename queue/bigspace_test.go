@@ -102,7 +102,7 @@ type bigSpace struct {
 type holder struct {
 	name    string
 	session *jobrun.Session
-	claims  []*Claim
+	claims  []*jobrun.Claim
 }
 
 const atOnce = 100 // jobs of one call

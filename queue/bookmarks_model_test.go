@@ -87,8 +87,8 @@ type lineJob struct {
 	id, kind string
 	priority int
 	isAtRisk bool
-	hasGap   bool   // it may have left a gap in fifo, and would then return before the others there
-	claim    *Claim // while it is active
+	hasGap   bool          // it may have left a gap in fifo, and would then return before the others there
+	claim    *jobrun.Claim // while it is active
 }
 
 // bookmarkModel knows only the order of the waiting jobs. A claim must get the first ones that it may take.
@@ -115,7 +115,7 @@ func runBookmarkModel(t *testing.T, seed int, bug ...scriptEdit) (broken string)
 	}()
 	if seed%2 == 1 {
 		s.ok(s.c.CreateQueue(s.ctx, q))
-		s.ok(s.c.LimitRate(s.ctx, q, Rate{Jobs: 100_000}))
+		s.ok(s.c.SetLimits(s.ctx, q, Limits{Rate: &Rate{Jobs: 100_000}}))
 	}
 	actions := []func(){m.enqueue, m.enqueue, m.cancel, m.rename, m.requeue, m.end, m.claimSome, m.claimSome, m.claimSome}
 	for step := range 240 {

@@ -219,7 +219,7 @@ func TestANodeOfTheLastReleaseUsesTheBookmarksOfLanes(t *testing.T) {
 	s := newSpace(t, sharedRedis(t), "redis-server", editScripts(t, []scriptEdit{oldSessionsRunLastRelease(t)}))
 	n := s.session("new")
 	s.addEach(1200, ofKind("other"))
-	s.ok(s.c.LimitRate(s.ctx, q, Rate{Jobs: 100_000}))
+	s.ok(s.c.SetLimits(s.ctx, q, Limits{Rate: &Rate{Jobs: 100_000}}))
 	if want := s.addEach(3, ofKind("good")); !slices.Equal(s.claimAll(n, onlyGood), want) {
 		t.Fatal("the first jobs are hidden")
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 )
@@ -73,11 +74,11 @@ func (c *Client) changeHere(ctx context.Context, queue string, ids []string, cha
 // checkJobs validates the arguments of an action by id. It returns ErrNoJob for an empty queue, so that the
 // action writes nothing there, and a misspelt queue name leaves no keys behind.
 func (c *Client) checkJobs(ctx context.Context, queue string, ids []string) error {
-	if err := CheckName("queue", queue); err != nil {
+	if err := jobdata.CheckName("queue", queue); err != nil {
 		return err
 	}
 	for _, id := range ids {
-		if err := CheckID(id); err != nil {
+		if err := jobdata.CheckID(id); err != nil {
 			return err
 		}
 	}

@@ -7,11 +7,12 @@ import (
 	"testing"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/store/queuestore"
 )
 
 func TestBytesOfQueuesAndKinds(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
-		if kinds, err := s.c.Kinds(s.ctx, q); err != nil || len(kinds) != 0 {
+		if kinds, err := queuestore.Of(s.c).Kinds(s.ctx, q); err != nil || len(kinds) != 0 {
 			t.Errorf("an empty queue has kinds %v, %v", kinds, err)
 		}
 		for range 30 {
@@ -22,12 +23,12 @@ func TestBytesOfQueuesAndKinds(t *testing.T) {
 			_, err := s.c.Enqueue(s.ctx, Request{Kind: "large", Payload: make([]byte, 10_000), JobOptions: JobOptions{Queue: q}})
 			s.ok(err)
 		}
-		kinds, err := s.c.Kinds(s.ctx, q)
+		kinds, err := queuestore.Of(s.c).Kinds(s.ctx, q)
 		s.ok(err)
 		if len(kinds) != 2 || kinds[0].Kind != "large" || kinds[0].Jobs != 10 || kinds[0].Share < 0.9 || kinds[1].Kind != "small" || kinds[1].Jobs != 30 {
 			t.Errorf("kinds %+v, want 10 large ones with most of the bytes, and 30 small ones", kinds)
 		}
-		sizes, err := s.c.Bytes(s.ctx, "unused", q)
+		sizes, err := queuestore.Of(s.c).Bytes(s.ctx, "unused", q)
 		s.ok(err)
 		if sizes[0] != 0 || sizes[1] < 100_000 || sizes[1] > 300_000 {
 			t.Errorf("bytes %v, want none and a little more than 100 kB", sizes)
@@ -46,7 +47,7 @@ func TestALargeQueueIsSampled(t *testing.T) {
 				s.ok(r.Err)
 			}
 		}
-		kinds, err := s.c.Kinds(s.ctx, q)
+		kinds, err := queuestore.Of(s.c).Kinds(s.ctx, q)
 		s.ok(err)
 		if len(kinds) != 2 || kinds[0].Kind != "a" || kinds[0].Jobs < 2500 || kinds[0].Jobs+kinds[1].Jobs != 4000 {
 			t.Errorf("kinds %+v, want about 3000 and 1000 jobs", kinds)
@@ -61,7 +62,7 @@ func TestAnOptionalRightThatIsMissingIsNamed(t *testing.T) {
 	if err := r.c.store.CheckOptional(t.Context()); err != nil {
 		t.Error(err)
 	}
-	if _, err := r.c.Bytes(t.Context(), q); err != nil {
+	if _, err := queuestore.Of(r.c).Bytes(t.Context(), q); err != nil {
 		t.Error(err)
 	}
 	r.change("-memory")
@@ -69,7 +70,7 @@ func TestAnOptionalRightThatIsMissingIsNamed(t *testing.T) {
 	if err := r.c.store.CheckOptional(t.Context()); !errors.Is(err, ErrRefused) || !strings.HasSuffix(err.Error(), want) {
 		t.Errorf("%v, want %s", err, want)
 	}
-	if _, err := r.c.Bytes(t.Context(), q); !errors.Is(err, ErrRefused) || !strings.HasSuffix(err.Error(), want) {
+	if _, err := queuestore.Of(r.c).Bytes(t.Context(), q); !errors.Is(err, ErrRefused) || !strings.HasSuffix(err.Error(), want) {
 		t.Errorf("%v, want %s", err, want)
 	}
 	if err := r.c.store.CheckRights(t.Context()); err != nil {

@@ -8,13 +8,14 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/callopts"
 )
 
 func (s *space) wantFull(o JobOptions) {
 	s.t.Helper()
 	o.Queue = q
-	if _, err := s.c.Enqueue(s.ctx, Request{Kind: "k", JobOptions: o}); !errors.Is(err, ErrQueueFull) || IsUnknown(err) || Cause(err) != "queue_full" {
+	if _, err := s.c.Enqueue(s.ctx, Request{Kind: "k", JobOptions: o}); !errors.Is(err, ErrQueueFull) || IsUnknown(err) || store.Cause(err) != "queue_full" {
 		s.t.Fatalf("enqueue of %+v: %v, want ErrQueueFull", o, err)
 	}
 }
@@ -23,7 +24,7 @@ func TestACapacityCountsOpenJobs(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		n := s.session("n-1")
 		s.add(JobOptions{})
-		s.ok(s.c.LimitCapacity(s.ctx, q, 4))
+		s.ok(s.c.SetLimits(s.ctx, q, Limits{Capacity: new(4)}))
 		running := s.one(n)
 		s.add(JobOptions{Delay: time.Hour})
 		s.add(JobOptions{Priority: Priority(0)})
@@ -45,7 +46,7 @@ func TestACapacityCountsOpenJobs(t *testing.T) {
 		s.add(JobOptions{ID: "a"})
 
 		s.ok(s.c.Retry(s.ctx, q, []string{running.ID})[0].Err) // accepted jobs pass
-		s.ok(s.c.LimitCapacity(s.ctx, q, 1))
+		s.ok(s.c.SetLimits(s.ctx, q, Limits{Capacity: new(1)}))
 		s.settle(n, s.one(n).Settle("n", errBroke))
 		_, err = s.c.WithCallOptions(callopts.Options{IgnoreCapacity: true}).Enqueue(s.ctx, Request{Kind: "k", JobOptions: JobOptions{Queue: q, ID: "b"}})
 		s.ok(err)
@@ -55,7 +56,7 @@ func TestACapacityCountsOpenJobs(t *testing.T) {
 		if _, err := s.c.Enqueue(s.ctx, Request{Kind: "k", JobOptions: JobOptions{Queue: q, ID: "a"}}); !errors.Is(err, ErrExists) {
 			t.Errorf("a known id: %v, want ErrExists", err)
 		}
-		s.ok(s.c.LimitCapacity(s.ctx, q, 0))
+		s.ok(s.c.SetLimits(s.ctx, q, Limits{Capacity: new(0)}))
 		s.add(JobOptions{})
 	})
 }
@@ -63,7 +64,7 @@ func TestACapacityCountsOpenJobs(t *testing.T) {
 func TestAFullQueueTakesTheJobOfASchedule(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		s.add(JobOptions{})
-		s.ok(s.c.LimitCapacity(s.ctx, q, 1))
+		s.ok(s.c.SetLimits(s.ctx, q, Limits{Capacity: new(1)}))
 		s.ok(s.c.SetSchedule(s.ctx, Schedule{Name: "s", Cron: "@yearly", Job: Request{Kind: "k", JobOptions: JobOptions{Queue: q}}}))
 		id, err := s.c.RunSchedule(s.ctx, "s")
 		s.ok(err)
@@ -84,7 +85,7 @@ func TestManyCallersFillAQueueExactly(t *testing.T) {
 		defer c.Close()
 		clients = append(clients, c)
 	}
-	if err := errors.Join(clients[0].store.Register(t.Context(), q), clients[0].LimitCapacity(t.Context(), q, capacity)); err != nil {
+	if err := errors.Join(clients[0].store.Register(t.Context(), q), clients[0].SetLimits(t.Context(), q, Limits{Capacity: new(capacity)})); err != nil {
 		t.Fatal(err)
 	}
 	var stored atomic.Int64

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
@@ -135,7 +136,7 @@ func TestAZombieChangesNothing(t *testing.T) {
 				t.Errorf("%v: %+v", late.Verb, x)
 			}
 		}
-		if _, err := s.c.store.Heartbeat(s.ctx, store.Heartbeat{Session: "n-1"}); !errors.Is(err, ErrGone) {
+		if _, err := s.c.store.Heartbeat(s.ctx, store.Heartbeat{Session: "n-1"}); !errors.Is(err, jobdata.ErrGone) {
 			t.Errorf("its beat: %v", err)
 		}
 		if got := s.rdb.HGet(s.ctx, s.key("active"), "j").Val(); got != before {

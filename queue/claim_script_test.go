@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
@@ -27,7 +28,7 @@ func TestATurnThatIsNotHigherDoesNothing(t *testing.T) {
 			}
 		}
 		twin := s.session("n-1") // counts from one again
-		if _, err := twin.Fetch(s.ctx, q, jobrun.Fetch{Want: 5}); !errors.Is(err, ErrStale) {
+		if _, err := twin.Fetch(s.ctx, q, jobrun.Fetch{Want: 5}); !errors.Is(err, jobdata.ErrStale) {
 			t.Errorf("a lower turn got %v", err)
 		}
 		s.unchanged(before)
@@ -54,9 +55,9 @@ func TestATurnThatWasLeftBehindIsKnownNotToCount(t *testing.T) {
 			turn int64
 			want error
 		}{
-			"the one before it came too late":    {first + 1, ErrOvertaken},
-			"the last one may have been applied": {first + 2, ErrStale},
-			"so may all that are older":          {first, ErrStale},
+			"the one before it came too late":    {first + 1, jobdata.ErrOvertaken},
+			"the last one may have been applied": {first + 2, jobdata.ErrStale},
+			"so may all that are older":          {first, jobdata.ErrStale},
 		} {
 			if _, err := at(tt.turn); !errors.Is(err, tt.want) || IsUnknown(err) {
 				t.Errorf("%s: %v, want %v", name, err, tt.want)
@@ -68,7 +69,7 @@ func TestATurnThatWasLeftBehindIsKnownNotToCount(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if _, err := at(first + 1); !errors.Is(err, ErrStale) {
+		if _, err := at(first + 1); !errors.Is(err, jobdata.ErrStale) {
 			t.Errorf("what is long past got %v", err)
 		}
 	})

@@ -42,12 +42,16 @@ type Client struct {
 
 // clientState is shared by a client from New and all clients that WithCallOptions derives from it.
 type clientState struct {
+	storeHolder
 	store  *store.Store
 	opts   Options
 	sender *sender.Client // sends the commands that change a queue
 	hooks  atomic.Pointer[[]EnqueueHook]
 	ends   endReader
 }
+
+// storeHolder lets Kelpie's own packages call store.Of with a Client. Under the name Holder, the field would be public.
+type storeHolder = store.Holder
 
 // New returns a client that stores its jobs in rdb. It does no I/O and starts no goroutine, so it succeeds even
 // while Redis is down. You must close rdb yourself, because [Client.Close] does not close it.
@@ -60,7 +64,7 @@ func New(rdb redis.UniversalClient, o Options) (*Client, error) {
 	o.Prefix = cmp.Or(o.Prefix, "kelpie")
 	o.MaxPayload = cmp.Or(o.MaxPayload, DefaultMaxPayload)
 	o.Patience = cmp.Or(o.Patience, 10*time.Second)
-	if err := CheckName("prefix", o.Prefix); err != nil {
+	if err := jobdata.CheckName("prefix", o.Prefix); err != nil {
 		return nil, err
 	}
 	switch {
@@ -73,7 +77,7 @@ func New(rdb redis.UniversalClient, o Options) (*Client, error) {
 	}
 	s := store.New(rdb, o.Prefix)
 	s.MaxPayload, s.Patience = o.MaxPayload, o.Patience
-	c := &Client{clientState: &clientState{store: s, opts: o, sender: sender.New(s, rdb, o.Patience), ends: endReader{poll: pollEnds}}}
+	c := &Client{clientState: &clientState{storeHolder: store.Hold(s), store: s, opts: o, sender: sender.New(s, rdb, o.Patience), ends: endReader{poll: pollEnds}}}
 	s.Deliver, s.AwaitOutput, s.RunSchedule = c.deliver, c.awaitOutput, c.runScheduleAt
 	return c, nil
 }
@@ -84,10 +88,6 @@ func (c *Client) Close() error {
 	c.sender.Close()
 	return nil
 }
-
-// Store returns the low-level interface through which nodes talk to Redis. It is for Kelpie's own packages and
-// may change with any release.
-func (c *Client) Store() *store.Store { return c.store }
 
 // WithCallOptions returns a client whose calls use the options o in addition to the options of c. Both clients
 // share their connections and hooks, and Close closes both. It is for Kelpie's own packages and may change with

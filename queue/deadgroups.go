@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"regexp"
 	"slices"
 	"time"
 
@@ -146,26 +144,3 @@ func causeOf(r *Record) string {
 	}
 	return jobdata.CauseCode(r.Kind, errorcause.Text(lastError(r)))
 }
-
-// CauseOf returns the values that DeadGroup.Cause and DeadGroup.Error have for a job with this kind and this last
-// error.
-func CauseOf(kind, lastError string) (code, text string) {
-	text = errorcause.Text(lastError)
-	return jobdata.CauseCode(kind, text), text
-}
-
-var causeForm = regexp.MustCompile(`^[a-z2-7]{8}$`)
-
-// CheckCause returns ErrBadInput unless s has the form of a DeadGroup.Cause, which is a code of 8 letters and
-// digits.
-func CheckCause(s string) error {
-	if !causeForm.MatchString(s) {
-		return fmt.Errorf("cause %q: must be a code of 8 letters and digits, as DeadGroups returns them%w", jobdata.Shorten(s, 40), jobdata.BadInput)
-	}
-	return nil
-}
-
-// ErrorLine shortens the text of an error to one line that names its cause. That is the first line, followed by
-// the exception if the other lines are a stack trace. If the error is the exit of a program with what it has
-// printed, such as "exit 1: starting\nquota exceeded", the cause comes from the end: "exit 1: quota exceeded".
-func ErrorLine(text string) string { return errorcause.Line(text) }

@@ -133,7 +133,7 @@ func TestAnErrorLineNamesItsExceptionOnce(t *testing.T) {
 		"RuntimeError: x" + stack + "KeyError: 'a'":    "RuntimeError: x KeyError: 'a'",
 		"exit 1" + stack + "RuntimeError: x":           "exit 1 RuntimeError: x",
 	} {
-		if got := ErrorLine(text); got != want {
+		if got := errorcause.Line(text); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}

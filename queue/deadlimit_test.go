@@ -19,7 +19,7 @@ import (
 // week is how long a dead job is young.
 const week = 7 * 24 * time.Hour
 
-func (s *space) limitDead(n int) { s.ok(s.c.LimitDead(s.ctx, q, n)) }
+func (s *space) limitDead(n int) { s.ok(s.c.SetLimits(s.ctx, q, Limits{DeadLimit: new(n)})) }
 
 // failAll lets all jobs die that can start now, and returns their ids.
 func (s *space) failAll(n *jobrun.Session) (dead []string) {

@@ -137,7 +137,7 @@ type endingJob struct {
 	id      string
 	from    State
 	node    *jobrun.Session
-	attempt *Claim
+	attempt *jobrun.Claim
 }
 
 // jobIn enqueues a job, lets a node postpone it, and takes it to a state.

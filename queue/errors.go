@@ -91,23 +91,7 @@ var (
 )
 
 // Errors that only nodes receive.
-var (
-	// ErrGone means that the node was declared dead, so its session has ended. A session is the identity under
-	// which a node owns its jobs.
-	ErrGone = jobdata.ErrGone
-
-	// ErrStale means that Redis ignored the command, because a newer command of the same sender had arrived
-	// before it. An earlier copy of the ignored command may have been applied.
-	ErrStale = jobdata.ErrStale
-
-	// ErrOvertaken means that a newer command of the same sender arrived first, and that this command will never
-	// be applied.
-	ErrOvertaken = jobdata.ErrOvertaken
-
-	// ErrLockLost means that the caller does not own the lock of the sweeper, which is the elected leader of the
-	// nodes.
-	ErrLockLost = jobdata.ErrLockLost
-)
+var ()
 
 // The reasons why a handler's context ends. Call context.Cause(ctx) in the handler to get the reason.
 var (
@@ -152,8 +136,3 @@ type (
 // IsUnknown reports whether the call that returned err may have taken effect in Redis despite the error, for
 // example because the reply was lost. It returns false for nil.
 func IsUnknown(err error) bool { return store.IsUnknown(err) }
-
-// Cause classifies an error in one word, for use as the label of a metric. It returns "" for nil. The words are
-// full, read_only, refused, busy, wrong_type, cluster, closed, format, queue_full, no_script, unreachable
-// (nothing was sent), no_answer (the command may have been applied) and other.
-func Cause(err error) string { return store.Cause(err) }

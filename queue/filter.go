@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/rules/errorcause"
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 )
 
@@ -96,7 +97,7 @@ func (f *Filter) reads() bool {
 // check returns an error for the first invalid field.
 func (f *Filter) check() error {
 	for _, kind := range f.Kinds {
-		if err := CheckName("kind", kind); err != nil {
+		if err := jobdata.CheckName("kind", kind); err != nil {
 			return err
 		}
 	}
@@ -111,7 +112,7 @@ func (f *Filter) check() error {
 		}
 	}
 	if f.Cause != "" {
-		if err := CheckCause(f.Cause); err != nil {
+		if err := errorcause.CheckCode(f.Cause); err != nil {
 			return err
 		}
 	}

@@ -134,7 +134,7 @@ func checkSavedFlows(t *testing.T, c *queue.Client) {
 
 // checkSavedLease reads what a node needs to take the lease over from its killed node.
 func checkSavedLease(t *testing.T, c *queue.Client) {
-	reports, _, err := c.Store().LastReports(t.Context(), "pulled", []string{"leased-1"})
+	reports, _, err := store.Of(c).LastReports(t.Context(), "pulled", []string{"leased-1"})
 	r := reports["leased-1"]
 	if err != nil || r.Token != "1798301523301921 old-fmi7d7zpie" || r.Worker != "w" || r.Terms == nil {
 		t.Fatalf("the lease is %+v, %v", r, err)
@@ -146,7 +146,7 @@ func checkSavedLease(t *testing.T, c *queue.Client) {
 
 // checkSavedReceipt relays the row of outbox-1 again. Only a sweeper or a relay deletes a receipt.
 func checkSavedReceipt(t *testing.T, c *queue.Client) {
-	now, err := c.Store().NowOf(t.Context(), "later")
+	now, err := store.Of(c).NowOf(t.Context(), "later")
 	if err != nil {
 		t.Fatal(err)
 	}

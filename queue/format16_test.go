@@ -6,6 +6,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/historystore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
@@ -62,7 +63,7 @@ func claimMixed(t *testing.T, s *jobrun.Session, kinds map[string]int) (ids []st
 }
 
 func checkSavedOrder(t *testing.T, c *queue.Client) {
-	s := testkit.Must(jobrun.NewSession(c.Store(), "new-1"))
+	s := testkit.Must(jobrun.NewSession(store.Of(c), "new-1"))
 	var got, want []string
 	for range 7 {
 		got = append(got, claimMixed(t, s, nil)...)
@@ -75,13 +76,13 @@ func checkSavedOrder(t *testing.T, c *queue.Client) {
 
 // One claim reads only 500 jobs in vain, so it needs the bookmark to reach the job behind 600.
 func checkSavedBookmark(t *testing.T, c *queue.Client) {
-	s := testkit.Must(jobrun.NewSession(c.Store(), "new-1"))
+	s := testkit.Must(jobrun.NewSession(store.Of(c), "new-1"))
 	wantLines(t, claimMixed(t, s, map[string]int{"new": 100, jobdata.AnyKind: 0}), "behind-1")
 }
 
 // Redis expires the run times on 9 January 2027. From then on the test writes the file's value back.
 func checkSavedRunTimes(t *testing.T, c *queue.Client) {
-	s := c.Store()
+	s := store.Of(c)
 	testkit.Check(t, s.Redis.HSetNX(t.Context(), "kelpie:{mixed}:kindruns", "new", "1798683285628 1 1 12\n").Err())
 	runs, err := historystore.Of(s).KindRuns(t.Context(), "mixed")
 	testkit.Check(t, err)

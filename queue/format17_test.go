@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -52,7 +53,7 @@ func checkSavedMoves(t *testing.T, c *queue.Client) {
 }
 
 func unfinishedMoves(t *testing.T, c *queue.Client) (lines []string) {
-	for _, move := range testkit.Must(c.Store().AllTransfers(t.Context())) {
+	for _, move := range testkit.Must(store.Of(c).AllTransfers(t.Context())) {
 		for _, job := range move.Jobs {
 			lines = append(lines, fmt.Sprintf("%s: %s, from %s to %s", job.ID, job.State, move.Source, move.Target))
 		}
@@ -66,7 +67,7 @@ func finishSavedMove(t *testing.T, c *queue.Client) {
 	}
 	wantLines(t, unfinishedMoves(t, c))
 
-	reply, err := testkit.Must(jobrun.NewSession(c.Store(), "new-1")).Fetch(t.Context(), "mail", jobrun.Fetch{Want: 10})
+	reply, err := testkit.Must(jobrun.NewSession(store.Of(c), "new-1")).Fetch(t.Context(), "mail", jobrun.Fetch{Want: 10})
 	testkit.Check(t, err)
 	var got []string
 	for _, claim := range reply.Claims {

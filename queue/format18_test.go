@@ -25,7 +25,7 @@ func checkSavedOutput(t *testing.T, c *queue.Client) {
 	for n := 1; n <= 200; n++ {
 		want += fmt.Sprintln(n)
 	}
-	output := testkit.Must(c.Store().ReadOutput(t.Context(), "mail", "output-1", store.OutputQuery{}))
+	output := testkit.Must(store.Of(c).ReadOutput(t.Context(), "mail", "output-1", store.OutputQuery{}))
 	if got := output.Displayed(); got != want {
 		t.Errorf("the output of the dead job is %q, want %q", got, want)
 	}

@@ -31,7 +31,7 @@ func TestDataOfFormat19OpensWhole(t *testing.T) {
 		job := testkit.Must(c.Job(t.Context(), "later", id))
 		got = append(got, fmt.Sprintf("%s: %s, %d attempts of %v", id, job.State, job.MaxAttempts, job.Timeout))
 	}
-	output := testkit.Must(c.Store().ReadOutput(t.Context(), "mail", "output-1", store.OutputQuery{}))
+	output := testkit.Must(store.Of(c).ReadOutput(t.Context(), "mail", "output-1", store.OutputQuery{}))
 	wantLines(t, append(got, output.Displayed()),
 		`close: paused false, expect 6h0m0s, error "exit 1: no disk", runs dead`,
 		`leap.db1: paused true, expect -1ns, error "", runs`,

@@ -133,12 +133,6 @@ func (o *JobOptions) checkGroup() error {
 	return nil
 }
 
-// LimitRate sets the rate limit of a queue: how many attempts may start in a period, on all nodes together. The
-// zero Rate removes the limit. The errors are the same as for [Client.Pause].
-func (c *Client) LimitRate(ctx context.Context, queue string, r Rate) error {
-	return c.SetLimits(ctx, queue, Limits{Rate: &r})
-}
-
 // Groups manages the groups of one queue. A group is the set of jobs that have the same JobOptions.Group. It
 // exists as long as it has jobs or settings, and you can configure it before its first job.
 //
@@ -258,7 +252,7 @@ func (g Groups) All(ctx context.Context) iter.Seq2[GroupInfo, error] {
 }
 
 func (g Groups) check(ctx context.Context) error {
-	if err := CheckName("queue", g.queue); err != nil {
+	if err := jobdata.CheckName("queue", g.queue); err != nil {
 		return err
 	}
 	return store.Wrap("read groups", g.queue, "", g.c.requireQueue(ctx, g.queue))

@@ -101,7 +101,7 @@ func (m *groupModel) work() {
 	if m.chance(30) {
 		x.Kinds = oneOf(m, map[string]int{"a": 0}, map[string]int{"b": 1, jobdata.AnyKind: 0})
 	}
-	n.claims = slices.DeleteFunc(n.claims, func(c *Claim) bool {
+	n.claims = slices.DeleteFunc(n.claims, func(c *jobrun.Claim) bool {
 		ends := m.chance(60)
 		if ends {
 			x.Settle = append(x.Settle, m.outcome(c))
@@ -116,7 +116,7 @@ func (m *groupModel) work() {
 	m.fetch(n, x)
 }
 
-func (m *groupModel) outcome(c *Claim) *jobrun.Result {
+func (m *groupModel) outcome(c *jobrun.Claim) *jobrun.Result {
 	if expired := c.Expired("n"); expired != nil {
 		return expired
 	}
@@ -160,7 +160,7 @@ func (m *groupModel) revive() {
 	spread := map[time.Duration]*bulkstore.Spread{time.Second: bulkstore.NewSpread(time.Second, 2)}
 	for _, j := range m.in(nil, Dead) {
 		o := RetryOptions{Over: oneOf(m, 0, time.Second), Priority: oneOf(m, nil, nil, Priority(1), Priority(8))}
-		if err := m.c.WithCallOptions(callopts.Options{Spread: spread[o.Over]}).RetryWith(m.ctx, q, []string{j.id}, o)[0].Err; !errors.Is(err, ErrDuplicate) && !errors.Is(err, ErrWrongState) {
+		if err := m.c.WithCallOptions(callopts.Options{Spread: spread[o.Over]}).Retry(m.ctx, q, []string{j.id}, o)[0].Err; !errors.Is(err, ErrDuplicate) && !errors.Is(err, ErrWrongState) {
 			m.ok(err)
 			j.priority = *cmp.Or(o.Priority, &j.priority)
 		}

@@ -79,8 +79,8 @@ type groupModel struct {
 	random    *rand.Rand
 	term      int64 // epoch of the sweeper
 	nodes     []*modelNode
-	lost      []*Claim // of killed nodes
-	unstarted map[*Claim]bool
+	lost      []*jobrun.Claim // of killed nodes
+	unstarted map[*jobrun.Claim]bool
 	logRead   int64
 	needCheck bool // Redis learns of a change only by its check, once a second
 	thinned   bool // waiting jobs were deleted since that check, so a group may only seem ready
@@ -88,7 +88,7 @@ type groupModel struct {
 
 type modelNode struct {
 	*jobrun.Session
-	claims []*Claim
+	claims []*jobrun.Claim
 }
 
 func oneOf[T any](m *groupModel, from ...T) T { return from[m.random.IntN(len(from))] }
@@ -102,7 +102,7 @@ func runGroupModel(t testing.TB, rdb redis.UniversalClient, mode groupMode, seed
 		edits = append(edits, oldSessionsRunLastRelease(t))
 	}
 	s := newSpace(t, rdb, "redis-server", editScripts(t, edits))
-	m := &groupModel{space: s, groupRules: groupRules{mode: mode}, unstarted: map[*Claim]bool{}, random: rand.New(rand.NewPCG(uint64(seed), uint64(mode[0])))}
+	m := &groupModel{space: s, groupRules: groupRules{mode: mode}, unstarted: map[*jobrun.Claim]bool{}, random: rand.New(rand.NewPCG(uint64(seed), uint64(mode[0])))}
 	step := 0
 	defer func() {
 		r := recover()
@@ -141,7 +141,7 @@ func (m *groupModel) setUp() {
 	}
 	queueRate, groupRate := oneOf(m, Rate{}, Rate{}, Rate{Jobs: 10, Burst: 4}), oneOf(m, Rate{}, Rate{}, Rate{Jobs: 2, Burst: oneOf(m, 1, 3)})
 	m.defaultLimit, m.queueBucket = oneOf(m, 0, 1, 3), newTokenBucket(queueRate)
-	m.ok(m.c.LimitRate(m.ctx, q, queueRate))
+	m.ok(m.c.SetLimits(m.ctx, q, Limits{Rate: new(queueRate)}))
 	m.ok(m.c.Groups(q).SetDefault(m.ctx, GroupLimit{Active: &m.defaultLimit, Rate: &groupRate}))
 	m.groups = []*ruledGroup{{name: NoGroup, orders: []Order{""}, weight: 1}}
 	for i := range oneOf(m, 1, 3, 12) {
@@ -191,7 +191,7 @@ func (m *groupModel) follow(visit func(*groupedJob, store.LogMove)) {
 	}
 }
 
-func (m *groupModel) isCurrent(c *Claim) bool {
+func (m *groupModel) isCurrent(c *jobrun.Claim) bool {
 	j := m.job(c.ID)
 	return j != nil && j.state == Active && j.fence == c.Fence
 }
@@ -261,7 +261,7 @@ func kindsLeft(left map[string]int, kind string) int {
 	return -1
 }
 
-func (m *groupModel) start(j *groupedJob, c *Claim) {
+func (m *groupModel) start(j *groupedJob, c *jobrun.Claim) {
 	obey(c.ID == j.id && cmp.Or(c.Group, NoGroup) == j.group.name && c.Order == j.order, "header: %v is claimed as %+v", j, c.Info)
 	j.fence, m.lastFence = c.Fence, c.Fence
 	if m.mode != modeMixed {
@@ -346,7 +346,7 @@ func (m *groupModel) compareLanes() {
 // drain removes all settings, completes all jobs, and looks for keys that are left.
 func (m *groupModel) drain() {
 	m.queuePaused, m.queueLimit, m.queueBucket = false, 0, tokenBucket{}
-	m.ok(errors.Join(m.c.Resume(m.ctx, q), m.c.Limit(m.ctx, q, 0), m.c.LimitRate(m.ctx, q, Rate{})))
+	m.ok(errors.Join(m.c.Resume(m.ctx, q), m.c.Limit(m.ctx, q, 0), m.c.SetLimits(m.ctx, q, Limits{Rate: &Rate{}})))
 	m.ok(m.c.Groups(q).SetDefault(m.ctx, GroupLimit{Rate: &Rate{}}))
 	for _, g := range m.groups {
 		g.limit, g.weight, g.bucket, g.paused, g.hold, g.turn = nil, 1, tokenBucket{}, false, time.Time{}, 0

@@ -41,7 +41,7 @@ func TestBadValuesOfGroupsStoreNothing(t *testing.T) {
 			"weight: only a single group":       groups.SetDefault(s.ctx, GroupLimit{Active: new(1), Weight: new(2)}),
 			"rate 1 per 25h0m0s: must be 1 a":   groups.SetDefault(s.ctx, GroupLimit{Rate: &Rate{Jobs: 1, Per: 25 * time.Hour}}),
 			"rate 5 per 1s: the burst must be":  groups.Limit(s.ctx, "a", GroupLimit{Rate: &Rate{Jobs: 5, Burst: -1}}),
-			"rate -1 per 1s: the number of job": s.c.LimitRate(s.ctx, q, Rate{Jobs: -1}),
+			"rate -1 per 1s: the number of job": s.c.SetLimits(s.ctx, q, Limits{Rate: &Rate{Jobs: -1}}),
 		} {
 			if !errors.Is(err, ErrBadInput) || !strings.Contains(err.Error(), want) {
 				t.Errorf("%v, want %q", err, want)
@@ -50,7 +50,7 @@ func TestBadValuesOfGroupsStoreNothing(t *testing.T) {
 		s.unchanged(before)
 		s.wantNoKeys("after bad values", groupKeys...)
 		_, read = s.c.Groups("typo").Get(s.ctx, "a")
-		for _, err := range []error{read, s.c.Groups("typo").Pause(s.ctx, "a"), s.c.LimitRate(s.ctx, "typo", Rate{Jobs: 1})} {
+		for _, err := range []error{read, s.c.Groups("typo").Pause(s.ctx, "a"), s.c.SetLimits(s.ctx, "typo", Limits{Rate: &Rate{Jobs: 1}})} {
 			if !errors.Is(err, ErrNoQueue) {
 				t.Errorf("an unknown queue: %v", err)
 			}
@@ -180,7 +180,7 @@ func TestThrottledJobsAreCountedAndAreNotOld(t *testing.T) {
 		wantOldest("after the end of a hold", 5*time.Second)
 
 		s.add(JobOptions{})
-		s.ok(s.c.LimitRate(s.ctx, q, Rate{Jobs: 1, Per: time.Minute}))
+		s.ok(s.c.SetLimits(s.ctx, q, Limits{Rate: &Rate{Jobs: 1, Per: time.Minute}}))
 		s.claim(n, 1)
 		s.pass(50 * time.Second)
 		wantOldest("while the queue has no token", 0)

@@ -48,7 +48,7 @@ func (s *space) queueInfo() QueueInfo {
 }
 
 // wantGroups claims up to count jobs, and compares their groups.
-func (s *space) wantGroups(n *jobrun.Session, count int, want string) []*Claim {
+func (s *space) wantGroups(n *jobrun.Session, count int, want string) []*jobrun.Claim {
 	s.t.Helper()
 	claims, got := s.claim(n, count), ""
 	for _, c := range claims {
@@ -75,7 +75,7 @@ func TestATurnIsAsManyStartsAsTheWeight(t *testing.T) {
 func TestAChangedRateAppliesAtOnce(t *testing.T) {
 	t.Parallel()
 	for name, set := range map[string]func(*space, Rate) error{
-		"queue":   func(s *space, r Rate) error { return s.c.LimitRate(s.ctx, q, r) },
+		"queue":   func(s *space, r Rate) error { return s.c.SetLimits(s.ctx, q, Limits{Rate: new(r)}) },
 		"default": func(s *space, r Rate) error { return s.c.Groups(q).SetDefault(s.ctx, GroupLimit{Rate: &r}) },
 		"group":   func(s *space, r Rate) error { return s.c.Groups(q).Limit(s.ctx, "a", GroupLimit{Rate: &r}) },
 	} {
@@ -183,14 +183,14 @@ func TestASingleEnqueueWakesANodeBesideThrottledJobs(t *testing.T) {
 // A client sends the keys of groups only after Redis has asked for them.
 func TestEachCallRepeatsItselfWithTheKeysOfGroups(t *testing.T) {
 	t.Parallel()
-	for name, call := range map[string]func(*space, *jobrun.Session, *Claim) (*jobrun.FetchReply, error){
-		"fetch": func(s *space, n *jobrun.Session, c *Claim) (*jobrun.FetchReply, error) {
+	for name, call := range map[string]func(*space, *jobrun.Session, *jobrun.Claim) (*jobrun.FetchReply, error){
+		"fetch": func(s *space, n *jobrun.Session, c *jobrun.Claim) (*jobrun.FetchReply, error) {
 			return n.Fetch(s.ctx, q, jobrun.Fetch{Want: 1, Settle: []*jobrun.Result{s.speak(c, "output").Settle("n", nil)}})
 		},
-		"poll": func(s *space, n *jobrun.Session, _ *Claim) (*jobrun.FetchReply, error) {
+		"poll": func(s *space, n *jobrun.Session, _ *jobrun.Claim) (*jobrun.FetchReply, error) {
 			return n.Poll(s.ctx, s.c.store, q, jobrun.Fetch{Want: 1}, time.Second)
 		},
-		"result of a pull worker": func(s *space, n *jobrun.Session, c *Claim) (*jobrun.FetchReply, error) {
+		"result of a pull worker": func(s *space, n *jobrun.Session, c *jobrun.Claim) (*jobrun.FetchReply, error) {
 			if acks, err := jobrun.SettleResumed(s.ctx, s.c.store, q, []*jobrun.Result{c.Settle("n", nil)}); err != nil || string(acks) != "O" {
 				return nil, fmt.Errorf("answers %q: %w", acks, err)
 			}
@@ -258,7 +258,7 @@ func TestARemovedQueueLeavesNothingOfItsGroups(t *testing.T) {
 	onRedis(t, func(t *testing.T, s *space) {
 		id, n, groups := s.add(JobOptions{Group: "a"}), s.session("n-1"), s.c.Groups(q)
 		s.add(JobOptions{Group: "b"})
-		s.ok(errors.Join(s.c.LimitRate(s.ctx, q, Rate{Jobs: 1, Burst: 9}), groups.Pause(s.ctx, "c")))
+		s.ok(errors.Join(s.c.SetLimits(s.ctx, q, Limits{Rate: &Rate{Jobs: 1, Burst: 9}}), groups.Pause(s.ctx, "c")))
 		s.ok(groups.SetDefault(s.ctx, GroupLimit{Active: new(1), Rate: &Rate{Jobs: 1}}))
 		s.wantGroups(n, 1, "a")
 		_, err := s.c.Remove(s.ctx, q, id, true)

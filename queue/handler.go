@@ -38,16 +38,6 @@ const (
 var States = jobdata.States
 
 type (
-	// Handler is a function that runs one attempt of a job of any kind, and gets the payload undecoded:
-	//
-	//	func(ctx context.Context, c *Claim) error
-	//
-	// [Kind.Handler] makes a Handler from a function that takes the decoded input.
-	Handler = jobrun.Handler
-
-	// Claim is one attempt of a job, as a Handler receives it. It embeds [Info].
-	Claim = jobrun.Claim
-
 	// Info describes a job and its current attempt. Its methods are documented at [Job], which embeds Info.
 	//
 	// It has:

@@ -191,11 +191,11 @@ func (o *JobOptions) check() error {
 	if o.Priority == nil {
 		o.Priority = &priorities[DefaultPriority]
 	}
-	if err := CheckName("queue", o.Queue); err != nil {
+	if err := jobdata.CheckName("queue", o.Queue); err != nil {
 		return err
 	}
 	if o.ID != "" {
-		if err := CheckID(o.ID); err != nil {
+		if err := jobdata.CheckID(o.ID); err != nil {
 			return err
 		}
 	}
@@ -376,10 +376,10 @@ func (r *Record) onlyID() bool { return r.Forgotten && r.Retention == 0 }
 // It returns ErrNoJob if the job never existed, was removed, or has completed and is not kept. A completed job is
 // kept for its Retention.
 func (c *Client) Job(ctx context.Context, queue, id string) (Record, error) {
-	if err := CheckName("queue", queue); err != nil {
+	if err := jobdata.CheckName("queue", queue); err != nil {
 		return Record{}, err
 	}
-	if err := CheckID(id); err != nil {
+	if err := jobdata.CheckID(id); err != nil {
 		return Record{}, err
 	}
 	return c.read(ctx, queue, id)
@@ -503,11 +503,3 @@ func (r *Record) StartedAt() time.Time {
 	}
 	return time.UnixMicro(r.Fence).UTC().Truncate(time.Millisecond)
 }
-
-// CheckName returns ErrBadInput if name is not a valid name for a queue, kind or node. A valid name consists of 1
-// to 100 of the characters A-Z a-z 0-9 . _ -, and is neither "." nor ".." nor a name that Kelpie reserves. The
-// argument what labels the name in the error message, for example "queue".
-func CheckName(what, name string) error { return jobdata.CheckName(what, name) }
-
-// CheckID returns ErrBadInput unless id is a valid job id: 1 to 100 printable ASCII characters without a space.
-func CheckID(id string) error { return jobdata.CheckID(id) }

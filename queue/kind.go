@@ -1,16 +1,13 @@
 package queue
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 
 	"github.com/kelpiehq/kelpie/internal/basics/jsonshape"
 	"github.com/kelpiehq/kelpie/internal/basics/lossy"
-	"github.com/kelpiehq/kelpie/internal/basics/plaintext"
 	"github.com/kelpiehq/kelpie/internal/jobdata"
-	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -115,16 +112,8 @@ func (k Kind[In]) request(in In, o []JobOptions) (Request, error) {
 
 // Decode turns a stored payload, such as Record.Payload, back into the input of the job.
 func (k Kind[In]) Decode(payload []byte) (in In, err error) {
-	err = decode(payload, &in)
+	err = jobdata.DecodePayload(payload, &in)
 	return in, err
-}
-
-func decode[In any](payload []byte, in *In) error {
-	if raw, ok := any(in).(*[]byte); ok {
-		*raw = payload
-		return nil
-	}
-	return unmarshalIntact(plaintext.Decode(payload), in) // some editors write a byte-order mark, which is not JSON
 }
 
 func encode[In any](kind string, in In) ([]byte, error) {
@@ -144,16 +133,4 @@ func encode[In any](kind string, in In) ([]byte, error) {
 type Job[In any] struct {
 	Info
 	In In // the decoded payload
-}
-
-// Handler wraps h in a [Handler] that decodes the job's input and then calls h. If the input cannot be decoded, or
-// if the job's input has a field that In seems to have renamed, h is not called: see [Undecodable].
-func (k Kind[In]) Handler(h func(context.Context, *Job[In]) error) Handler {
-	return func(ctx context.Context, c *Claim) error {
-		job := &Job[In]{Info: c.Info}
-		if err := cmp.Or(decode(c.Payload, &job.In), jobrun.CheckFields[In](c)); err != nil {
-			return Undecodable(err)
-		}
-		return h(ctx, job)
-	}
 }

@@ -15,20 +15,20 @@ import (
 func TestKeptJobKeepsNodeAndStartOfItsLastAttempt(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		epoch, kept, nodes := s.epoch("s-1"), JobOptions{Retention: time.Hour}, 0
-		complete := func(n *jobrun.Session, c *Claim) { s.settle(n, c.Settle("n", nil)) }
-		cancel := func(c *Claim) { _, err := s.c.Cancel(s.ctx, q, c.ID); s.ok(err) }
+		complete := func(n *jobrun.Session, c *jobrun.Claim) { s.settle(n, c.Settle("n", nil)) }
+		cancel := func(c *jobrun.Claim) { _, err := s.c.Cancel(s.ctx, q, c.ID); s.ok(err) }
 		for name, tt := range map[string]struct {
 			options JobOptions
-			end     func(*jobrun.Session, *Claim)
+			end     func(*jobrun.Session, *jobrun.Claim)
 			state   State
 		}{
 			"completed":         {kept, complete, Completed},
 			"awaited":           {JobOptions{Await: true}, complete, Completed},
 			"unique":            {JobOptions{Retention: time.Hour, Unique: "u"}, complete, Completed},
-			"dead":              {JobOptions{}, func(n *jobrun.Session, c *Claim) { s.settle(n, c.Settle("n", Discard(errBroke))) }, Dead},
-			"dead of a crash":   {JobOptions{MaxAttempts: 1}, func(n *jobrun.Session, _ *Claim) { s.reclaim(epoch, n.ID()) }, Dead},
-			"cancelled":         {kept, func(n *jobrun.Session, c *Claim) { cancel(c); s.settle(n, c.Released()) }, Cancelled},
-			"cancelled, killed": {kept, func(n *jobrun.Session, c *Claim) { cancel(c); s.reclaim(epoch, n.ID()) }, Cancelled},
+			"dead":              {JobOptions{}, func(n *jobrun.Session, c *jobrun.Claim) { s.settle(n, c.Settle("n", Discard(errBroke))) }, Dead},
+			"dead of a crash":   {JobOptions{MaxAttempts: 1}, func(n *jobrun.Session, _ *jobrun.Claim) { s.reclaim(epoch, n.ID()) }, Dead},
+			"cancelled":         {kept, func(n *jobrun.Session, c *jobrun.Claim) { cancel(c); s.settle(n, c.Released()) }, Cancelled},
+			"cancelled, killed": {kept, func(n *jobrun.Session, c *jobrun.Claim) { cancel(c); s.reclaim(epoch, n.ID()) }, Cancelled},
 		} {
 			for _, log := range [][]string{nil, {"one line"}} {
 				nodes++
@@ -65,24 +65,24 @@ func TestTheLastAttemptKeepsItsWorkerAndADeadJobItsProgress(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		const worker = "web-1; ü"
 		epoch, nodes, progress := s.epoch("s-1"), 0, jobdata.Progress{Percent: 62.5, Text: "row 5-8;\n+ 100%\u00a0ü"}
-		report := func(c *Claim) {
+		report := func(c *jobrun.Claim) {
 			_, err := s.c.store.Report(s.ctx, q, []store.Report{{ID: c.ID, Token: c.Token(), Progress: &progress}})
 			s.ok(err)
 		}
-		pulled := func(c *Claim) { c.MarkReported(); jobrun.SetWorker(c, worker); report(c) }
-		complete := func(n *jobrun.Session, c *Claim) { s.settle(n, c.Settle("n", nil)) }
-		die := func(n *jobrun.Session, c *Claim) { s.settle(n, c.Settle("n", errBroke)) }
+		pulled := func(c *jobrun.Claim) { c.MarkReported(); jobrun.SetWorker(c, worker); report(c) }
+		complete := func(n *jobrun.Session, c *jobrun.Claim) { s.settle(n, c.Settle("n", nil)) }
+		die := func(n *jobrun.Session, c *jobrun.Claim) { s.settle(n, c.Settle("n", errBroke)) }
 		for name, tt := range map[string]struct {
-			run  func(*Claim)
-			end  func(*jobrun.Session, *Claim)
+			run  func(*jobrun.Claim)
+			end  func(*jobrun.Session, *jobrun.Claim)
 			want jobdata.LastAttempt
 		}{
-			"a handler completes":     {func(c *Claim) { c.Progress(1, "done") }, complete, jobdata.LastAttempt{}},
-			"a handler fails":         {func(c *Claim) { c.Progress(0.625, progress.Text) }, die, jobdata.LastAttempt{Progress: &progress}},
-			"its node crashes":        {report, func(n *jobrun.Session, _ *Claim) { s.reclaim(epoch, n.ID()) }, jobdata.LastAttempt{Progress: &progress}},
+			"a handler completes":     {func(c *jobrun.Claim) { c.Progress(1, "done") }, complete, jobdata.LastAttempt{}},
+			"a handler fails":         {func(c *jobrun.Claim) { c.Progress(0.625, progress.Text) }, die, jobdata.LastAttempt{Progress: &progress}},
+			"its node crashes":        {report, func(n *jobrun.Session, _ *jobrun.Claim) { s.reclaim(epoch, n.ID()) }, jobdata.LastAttempt{Progress: &progress}},
 			"a worker completes":      {pulled, complete, jobdata.LastAttempt{IsPulled: true, Worker: worker}},
 			"a worker fails":          {pulled, die, jobdata.LastAttempt{IsPulled: true, Worker: worker, Progress: &progress}},
-			"a worker without a name": {(*Claim).MarkReported, complete, jobdata.LastAttempt{IsPulled: true}},
+			"a worker without a name": {(*jobrun.Claim).MarkReported, complete, jobdata.LastAttempt{IsPulled: true}},
 		} {
 			for _, log := range [][]string{nil, {"one; line"}} {
 				nodes++

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/sender"
 )
@@ -44,7 +45,7 @@ type (
 // CreateQueue creates an empty queue, and does nothing if the queue exists. The first enqueue also creates a
 // queue, so you need CreateQueue only to set limits or to pause a queue before it has a job or a node.
 func (c *Client) CreateQueue(ctx context.Context, queue string) error {
-	if err := CheckName("queue", queue); err != nil {
+	if err := jobdata.CheckName("queue", queue); err != nil {
 		return err
 	}
 	return store.Wrap("create queue", queue, "", c.sender.Restore(ctx, queue))
@@ -52,7 +53,12 @@ func (c *Client) CreateQueue(ctx context.Context, queue string) error {
 
 // SetLimits atomically changes the settings of a queue for which l contains a non-nil field. If the nodes
 // declare another value for a setting in their configuration, the new value overrides the declared value until
-// you call ResetLimits.
+// you call ResetLimits. For example, this call lets the queue mail start 10 jobs a second and contain 100,000:
+//
+//	c.SetLimits(ctx, "mail", queue.Limits{Rate: &queue.Rate{Jobs: 10}, Capacity: new(100_000)})
+//
+// An enqueue into a queue that is at its capacity fails with ErrQueueFull. Jobs that are already stored stay, even
+// if they exceed a new capacity.
 //
 // It returns ErrBadInput if a value is out of range, and ErrNoQueue if the queue does not exist. After
 // ErrUnknown the change may or may not have been applied, and the call is safe to repeat.
@@ -87,23 +93,6 @@ func (c *Client) ResetLimits(ctx context.Context, queue string, settings ...stri
 		changes = append(changes, store.SettingReset, name, "", "")
 	}
 	return c.change(ctx, "reset limits", queue, sender.Command{Script: store.ConfigureScript, Args: store.ConfigureArgs(changes)})
-}
-
-// LimitCapacity sets how many waiting, delayed and active jobs a queue may contain in total, up to MaxLimit. An
-// enqueue into a full queue fails with ErrQueueFull. Jobs that are already stored stay, even if they exceed the
-// new capacity. 0 removes the capacity, which is the default.
-//
-// It returns the same errors as SetLimits.
-func (c *Client) LimitCapacity(ctx context.Context, queue string, most int) error {
-	return c.SetLimits(ctx, queue, Limits{Capacity: &most})
-}
-
-// LimitDead sets how many dead jobs a queue keeps, up to MaxLimit. A dead job is a job that has failed for
-// good. 0 removes the limit, so that the queue keeps all its dead jobs, as it does by default.
-//
-// It returns the same errors as SetLimits.
-func (c *Client) LimitDead(ctx context.Context, queue string, most int) error {
-	return c.SetLimits(ctx, queue, Limits{DeadLimit: &most})
 }
 
 // SetRetention sets how long a queue keeps the completed and cancelled jobs that set no JobOptions.Retention.

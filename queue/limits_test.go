@@ -14,7 +14,7 @@ func TestEverySettingIsStoredShownAndRemovedWithItsQueue(t *testing.T) {
 		if n := reflect.TypeFor[Limits]().NumField(); n != len(store.Settings) {
 			t.Fatalf("Limits has %d fields, and store.Settings %d rows", n, len(store.Settings))
 		}
-		if err := s.c.LimitCapacity(s.ctx, "new", 1); !errors.Is(err, ErrNoQueue) {
+		if err := s.c.SetLimits(s.ctx, "new", Limits{Capacity: new(1)}); !errors.Is(err, ErrNoQueue) {
 			t.Fatalf("a limit for an unknown queue: %v", err)
 		}
 		for _, setting := range store.Settings {
@@ -35,8 +35,8 @@ func TestEverySettingIsStoredShownAndRemovedWithItsQueue(t *testing.T) {
 func TestCapacityAndDeadLimitAreCheckedAndACapacityIsLogged(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		s.ok(errors.Join(s.c.CreateQueue(s.ctx, "new"), s.c.store.KeepLog(s.ctx, "new", true)))
-		s.ok(errors.Join(s.c.LimitCapacity(s.ctx, "new", MaxLimit), s.c.LimitDead(s.ctx, "new", 5)))
-		for _, err := range []error{s.c.LimitCapacity(s.ctx, "new", MaxLimit+1), s.c.LimitDead(s.ctx, "new", -1), s.c.ResetLimits(s.ctx, "new", "size")} {
+		s.ok(errors.Join(s.c.SetLimits(s.ctx, "new", Limits{Capacity: new(MaxLimit)}), s.c.SetLimits(s.ctx, "new", Limits{DeadLimit: new(5)})))
+		for _, err := range []error{s.c.SetLimits(s.ctx, "new", Limits{Capacity: new(MaxLimit + 1)}), s.c.SetLimits(s.ctx, "new", Limits{DeadLimit: new(-1)}), s.c.ResetLimits(s.ctx, "new", "size")} {
 			if !errors.Is(err, ErrBadInput) {
 				t.Errorf("got %v, want ErrBadInput", err)
 			}
@@ -45,7 +45,7 @@ func TestCapacityAndDeadLimitAreCheckedAndACapacityIsLogged(t *testing.T) {
 		if s.ok(err); q.Capacity != MaxLimit || q.DeadLimit != 5 {
 			t.Errorf("capacity %d, dead limit %d", q.Capacity, q.DeadLimit)
 		}
-		s.ok(s.c.LimitCapacity(s.ctx, "new", 0))
+		s.ok(s.c.SetLimits(s.ctx, "new", Limits{Capacity: new(0)}))
 		entries, err := s.c.store.ReadLog(s.ctx, "new", 0, 10)
 		s.ok(err)
 		var moves []store.LogMove

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 )
 
 // TestJobsWalksEveryState has 350 jobs in each state, most of them with the same
@@ -28,7 +29,7 @@ func TestJobsWalksEveryState(t *testing.T) {
 				s.ok(r.Err)
 			}
 		}
-		settle := func(claims []*Claim, err error) {
+		settle := func(claims []*jobrun.Claim, err error) {
 			t.Helper()
 			x := jobrun.Fetch{}
 			for _, c := range claims {
@@ -189,7 +190,7 @@ func TestFindLooksInEveryQueue(t *testing.T) {
 		if all, err := fresh.Queues(s.ctx); err != nil || all == nil || len(all) != 0 {
 			t.Errorf("queues of an empty space: %v, %v", all, err)
 		}
-		if all, err := fresh.Nodes(s.ctx); err != nil || all == nil || len(all) != 0 {
+		if all, err := nodestore.Of(fresh).Nodes(s.ctx); err != nil || all == nil || len(all) != 0 {
 			t.Errorf("nodes of an empty space: %v, %v", all, err)
 		}
 	})

@@ -1,11 +1,12 @@
 package queue
 
 import (
-	"github.com/kelpiehq/kelpie/internal/store"
-
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 )
 
 func TestLostNodes(t *testing.T) {
@@ -21,7 +22,7 @@ func TestLostNodes(t *testing.T) {
 		}
 		is := func(what string, want ...string) {
 			t.Helper()
-			lost, err := s.c.LostNodes(s.ctx)
+			lost, err := nodestore.Of(s.c).LostNodes(s.ctx)
 			s.ok(err)
 			var names []string
 			for _, n := range lost {
@@ -42,7 +43,7 @@ func TestLostNodes(t *testing.T) {
 		}
 		beat(store.Heartbeat{Session: "back-2"})
 		is("a day has not passed", "also-lost", "lost")
-		lost, err := s.c.LostNodes(s.ctx)
+		lost, err := nodestore.Of(s.c).LostNodes(s.ctx)
 		s.ok(err)
 		if n := lost[1]; n.Session != "lost-1" || !n.Heartbeat.Equal(noon) {
 			t.Errorf("%+v, want its last heartbeat at noon", n)

@@ -24,7 +24,7 @@ type machine struct {
 	m      *model
 	nodes  map[string]*jobrun.Session
 	names  []string
-	claims []*Claim // every one ever handed out, whoever has the job now
+	claims []*jobrun.Claim // every one ever handed out, whoever has the job now
 	epochs []int64
 	sent   []sent
 	replay *replay // of the log; nil while none is kept
@@ -286,7 +286,7 @@ func said(word, verdicts string, claims []string) string {
 	return word + " " + verdicts
 }
 
-func end(t *rapid.T, c *Claim) *jobrun.Result {
+func end(t *rapid.T, c *jobrun.Claim) *jobrun.Result {
 	if r := c.Expired("n"); r != nil && pick(t, "expire", true, true, false) { // a node that stops releases it instead
 		return r
 	}

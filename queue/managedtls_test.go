@@ -177,8 +177,8 @@ func TestARedisWithTLSAtMaxclientsIsNotSaidToLackTLS(t *testing.T) {
 	s := newTLSServers(t)
 	server := s.start("master", "")
 	_, port, _ := net.SplitHostPort(server.Options().Addr)
-	known, unknown := s.address("", "127.0.0.1:"+port+"?"), s.address("", "localhost:"+port+"?server_name=127.0.0.1&")
-	hadTLS.Delete("localhost:" + port) // an earlier server may have had that port
+	// The process remembers with which addresses TLS has worked. No other test spells the host in this way.
+	known, unknown := s.address("", "127.0.0.1:"+port+"?"), s.address("", "LocalHost:"+port+"?server_name=127.0.0.1&")
 	testkit.Check(t, now(t, known))
 	testkit.Check(t, server.ConfigSet(t.Context(), "maxclients", "1").Err())
 	for address, mayLackTLS := range map[string]bool{known: false, unknown: true} {

@@ -17,12 +17,12 @@ import (
 )
 
 // speak gives an attempt the same text as progress, log line and result, and reports it.
-func (s *space) speak(c *Claim, text string) *Claim {
+func (s *space) speak(c *jobrun.Claim, text string) *jobrun.Claim {
 	s.t.Helper()
 	c.Progress(0.4, text)
 	c.Log(text)
 	s.ok(c.Result([]byte(text)))
-	s.ok(jobrun.ReportClaims(s.ctx, s.c.store, q, []*Claim{c}))
+	s.ok(jobrun.ReportClaims(s.ctx, s.c.store, q, []*jobrun.Claim{c}))
 	return c
 }
 
@@ -81,7 +81,7 @@ func TestOutputKeepsItsBytesAndItsLimits(t *testing.T) {
 		for i := range 33 {
 			want = append(want, fmt.Sprint("a\n\t\"%1 ", i))
 			if c.Log(want[i]); i%15 == 0 {
-				s.ok(jobrun.ReportClaims(s.ctx, s.c.store, q, []*Claim{c}))
+				s.ok(jobrun.ReportClaims(s.ctx, s.c.store, q, []*jobrun.Claim{c}))
 				s.tap.again(t, s.rdb, s.tap.last(t, "report"))
 			}
 		}
@@ -107,13 +107,13 @@ func TestOutputGoesWithItsJob(t *testing.T) {
 		epoch := s.epoch("s-1")
 		remove := func(id string) { _, _ = s.c.Remove(s.ctx, q, id, true) } // the job may be gone
 		cancel := func(id string) { _, err := s.c.Cancel(s.ctx, q, id); s.ok(err) }
-		for name, end := range map[string]func(*jobrun.Session, *Claim){
-			"completed": func(n *jobrun.Session, c *Claim) { s.settle(n, c.Settle("n", nil)) },
-			"removed": func(n *jobrun.Session, c *Claim) {
+		for name, end := range map[string]func(*jobrun.Session, *jobrun.Claim){
+			"completed": func(n *jobrun.Session, c *jobrun.Claim) { s.settle(n, c.Settle("n", nil)) },
+			"removed": func(n *jobrun.Session, c *jobrun.Claim) {
 				s.settle(n, c.Settle("n", nil))
 				remove(c.ID)
 			},
-			"purged": func(n *jobrun.Session, c *Claim) {
+			"purged": func(n *jobrun.Session, c *jobrun.Claim) {
 				s.settle(n, c.Settle("n", Discard(errBroke)))
 				s.wantOutput(c.ID, "|<nil>|text")
 				for _, err := range s.c.Purge(s.ctx, q, Dead) {
@@ -121,11 +121,11 @@ func TestOutputGoesWithItsJob(t *testing.T) {
 				}
 				s.wantNoKeys("after the purge", "lines")
 			},
-			"forced":    func(_ *jobrun.Session, c *Claim) { remove(c.ID) },
-			"cancelled": func(n *jobrun.Session, c *Claim) { cancel(c.ID); s.settle(n, c.Settle("n", nil)) },
-			"retried":   func(n *jobrun.Session, c *Claim) { s.settle(n, c.Settle("n", errBroke)); cancel(c.ID) },
-			"killed":    func(n *jobrun.Session, c *Claim) { cancel(c.ID); s.reclaim(epoch, n.ID()) },
-			"old":       func(n *jobrun.Session, c *Claim) { s.settle(n, c.Settle("n", nil)); s.deleteAsOldNode(c.ID) },
+			"forced":    func(_ *jobrun.Session, c *jobrun.Claim) { remove(c.ID) },
+			"cancelled": func(n *jobrun.Session, c *jobrun.Claim) { cancel(c.ID); s.settle(n, c.Settle("n", nil)) },
+			"retried":   func(n *jobrun.Session, c *jobrun.Claim) { s.settle(n, c.Settle("n", errBroke)); cancel(c.ID) },
+			"killed":    func(n *jobrun.Session, c *jobrun.Claim) { cancel(c.ID); s.reclaim(epoch, n.ID()) },
+			"old":       func(n *jobrun.Session, c *jobrun.Claim) { s.settle(n, c.Settle("n", nil)); s.deleteAsOldNode(c.ID) },
 		} {
 			for i, o := range []JobOptions{{}, {Await: true}, {ID: name, Retention: time.Minute}} {
 				n := s.session(fmt.Sprint(name, "-", i))
@@ -154,7 +154,7 @@ func (s *space) deleteAsOldNode(id string) {
 func TestOutputIsNotInheritedWithAnID(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		n := s.session("n-1")
-		next := func() *Claim {
+		next := func() *jobrun.Claim {
 			s.deleteAsOldNode("j")
 			s.pass(time.Second)
 			s.add(JobOptions{ID: "j", Await: true})
@@ -221,7 +221,7 @@ func TestALogSaysWhenTheAttemptOfEachLineStarted(t *testing.T) {
 				log, starts = append(log, fmt.Sprint(i, " ", j)), append(starts, s.now)
 				c.Log(log[len(log)-1])
 				if j == 0 { // the others come with the result
-					s.ok(jobrun.ReportClaims(s.ctx, s.c.store, q, []*Claim{c}))
+					s.ok(jobrun.ReportClaims(s.ctx, s.c.store, q, []*jobrun.Claim{c}))
 				}
 			}
 			s.settle(n, c.Settle("n", errors.New("again")))

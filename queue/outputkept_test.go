@@ -13,8 +13,8 @@ import (
 )
 
 // writing returns a handler that writes a text and succeeds.
-func writing(text string) Handler {
-	return func(_ context.Context, c *Claim) error {
+func writing(text string) jobrun.Handler {
+	return func(_ context.Context, c *jobrun.Claim) error {
 		fmt.Fprint(c.Output(), text)
 		return nil
 	}

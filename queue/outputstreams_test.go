@@ -28,7 +28,7 @@ func followsStreams(t *testing.T, c, all *Client, jobs, words int) time.Duration
 	for i, claim := range claims {
 		followers.Go(func() { delays[i] = delaysOfWords(t, c, claim.ID) })
 		writers.Go(func() {
-			results[i] = run(claim, func(_ context.Context, c *Claim) error {
+			results[i] = run(claim, func(_ context.Context, c *jobrun.Claim) error {
 				for range words {
 					fmt.Fprint(c.Output(), time.Now().UnixMicro(), " ")
 					time.Sleep(25 * time.Millisecond)

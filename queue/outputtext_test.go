@@ -18,7 +18,7 @@ import (
 )
 
 // write sends a piece of the output of an attempt, and returns the answer.
-func (s *space) write(c *Claim, offset int, text string) store.Ack {
+func (s *space) write(c *jobrun.Claim, offset int, text string) store.Ack {
 	s.t.Helper()
 	piece := joboutput.Piece{Offset: int64(offset), Text: []byte(text)}
 	acks, err := s.c.store.WriteOutput(s.ctx, q, []store.OutputWrite{{ID: c.ID, Token: c.Token(), Piece: piece}})
@@ -51,7 +51,7 @@ func (s *space) trimOutput() {
 }
 
 // run runs a handler as a node does, and returns its result.
-func run(c *Claim, h Handler) (result *jobrun.Result) {
+func run(c *jobrun.Claim, h jobrun.Handler) (result *jobrun.Result) {
 	c.Run(context.Background(), h, func(err error) { result = c.Settle("n", err) })
 	return result
 }
@@ -85,7 +85,7 @@ func TestOutputSurvivesFloodsAndLostRepeatedAndLateCalls(t *testing.T) {
 				size = max(size, from+len(text))
 				s.wantEnds(id, all[:size], firstLoss, lastLoss)
 			}
-			s.settle(n, run(c, func(_ context.Context, c *Claim) error { c.Output(); return nil }))
+			s.settle(n, run(c, func(_ context.Context, c *jobrun.Claim) error { c.Output(); return nil }))
 			s.pass(jobdata.KeepOutputFor)
 			s.trimOutput()
 			s.wantNoKeys(fmt.Sprint("seed ", seed), "output")
@@ -142,42 +142,42 @@ func TestReadersSeeOnlyTheNewestAttempt(t *testing.T) {
 }
 
 func TestNoBlockOutlivesItsJob(t *testing.T) {
-	fail := func(s *space, n *jobrun.Session, c *Claim) { s.settle(n, c.Settle("n", Discard(errBroke))) }
-	complete := func(s *space, n *jobrun.Session, c *Claim) {
+	fail := func(s *space, n *jobrun.Session, c *jobrun.Claim) { s.settle(n, c.Settle("n", Discard(errBroke))) }
+	complete := func(s *space, n *jobrun.Session, c *jobrun.Claim) {
 		c.MarkReported() // as for each job of a pull worker
 		s.settle(n, c.Settle("n", nil))
 	}
-	completeAndWait := func(s *space, n *jobrun.Session, c *Claim) {
+	completeAndWait := func(s *space, n *jobrun.Session, c *jobrun.Claim) {
 		complete(s, n, c)
 		s.pass(jobdata.KeepOutputFor)
 		s.trimOutput()
 	}
 	for name, tt := range map[string]struct {
 		o   JobOptions
-		end func(*space, *jobrun.Session, *Claim)
+		end func(*space, *jobrun.Session, *jobrun.Claim)
 	}{
 		"it has no retention": {end: completeAndWait},
 		"only its id stays":   {JobOptions{ID: "chosen"}, completeAndWait},
-		"its retention ends": {JobOptions{Retention: time.Hour}, func(s *space, n *jobrun.Session, c *Claim) {
+		"its retention ends": {JobOptions{Retention: time.Hour}, func(s *space, n *jobrun.Session, c *jobrun.Claim) {
 			complete(s, n, c)
 			s.wantText(c.ID, strings.Repeat("x", 2500)+"\n")
 			s.pass(2 * time.Hour)
 			s.trim(s.epoch("n-1"))
 		}},
-		"it is removed": {end: func(s *space, n *jobrun.Session, c *Claim) {
+		"it is removed": {end: func(s *space, n *jobrun.Session, c *jobrun.Claim) {
 			fail(s, n, c)
 			_, err := s.c.Remove(s.ctx, q, c.ID, false)
 			s.ok(err)
 		}},
-		"it is purged": {end: func(s *space, n *jobrun.Session, c *Claim) {
+		"it is purged": {end: func(s *space, n *jobrun.Session, c *jobrun.Claim) {
 			fail(s, n, c)
 			s.finalProgress(s.c.RemoveAll(s.ctx, q, Dead, Filter{}, false))
 		}},
-		"it moves to another queue": {end: func(s *space, n *jobrun.Session, c *Claim) {
+		"it moves to another queue": {end: func(s *space, n *jobrun.Session, c *jobrun.Claim) {
 			fail(s, n, c)
 			s.edit(c.ID, Edit{Queue: otherQueue})
 		}},
-		"an older release removes it": {end: func(s *space, _ *jobrun.Session, c *Claim) {
+		"an older release removes it": {end: func(s *space, _ *jobrun.Session, c *jobrun.Claim) {
 			s.deleteAsOldNode(c.ID)
 			s.trim(s.epoch("n-1"))
 		}},
@@ -230,7 +230,7 @@ func TestAFollowerGetsTheLastWordsAndTheEndOfTheJob(t *testing.T) {
 			}
 			ended <- last
 		}()
-		s.settle(n, run(s.one(n), func(_ context.Context, c *Claim) error {
+		s.settle(n, run(s.one(n), func(_ context.Context, c *jobrun.Claim) error {
 			fmt.Fprint(c.Output(), "first")
 			if got := <-seen; got != "first" {
 				t.Errorf("got %q while the job ran", got)
@@ -248,7 +248,7 @@ func TestAFloodLeavesBothEndsAndTheRightCount(t *testing.T) {
 	onRedis(t, func(t *testing.T, s *space) {
 		id, n := s.add(JobOptions{Await: true}), s.session("n-1")
 		chunk := bytes.Repeat([]byte("a line of the middle\n"), 50_000)[:1_000_000]
-		s.settle(n, run(s.one(n), func(_ context.Context, c *Claim) error {
+		s.settle(n, run(s.one(n), func(_ context.Context, c *jobrun.Claim) error {
 			fmt.Fprint(c.Output(), "start")
 			for range 100 {
 				_, _ = c.Output().Write(chunk)
@@ -281,7 +281,7 @@ func TestOutputNeverTakesTheRoomOfJobs(t *testing.T) {
 			t.Fatal(err)
 		}
 		rdb.ConfigSet(ctx, "maxmemory", fmt.Sprint(int64(float64(m.used())/tt.share)))
-		result := run(got.Claims[0], func(_ context.Context, c *Claim) error {
+		result := run(got.Claims[0], func(_ context.Context, c *jobrun.Claim) error {
 			fmt.Fprint(c.Output(), strings.Repeat("x", 300_000))
 			return c.Result([]byte("done"))
 		})
@@ -317,7 +317,7 @@ func TestALostEndOfTheOutputIsInTheLog(t *testing.T) {
 	server.Client(t).Set(t.Context(), c.store.Keys.Of(DefaultQueue, "output"), "no hash", 0)
 	stopped, stop := context.WithCancel(t.Context())
 	stop() // so that the wait is short
-	got.Claims[0].Run(stopped, func(_ context.Context, c *Claim) error {
+	got.Claims[0].Run(stopped, func(_ context.Context, c *jobrun.Claim) error {
 		_, err := fmt.Fprint(c.Output(), "text")
 		return err
 	}, func(err error) {

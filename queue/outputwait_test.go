@@ -13,9 +13,9 @@ import (
 )
 
 // printing runs an attempt whose handler writes text, and then returns what end returns.
-func (s *space) printing(n *jobrun.Session, text string, end func(*Claim) error) {
+func (s *space) printing(n *jobrun.Session, text string, end func(*jobrun.Claim) error) {
 	s.t.Helper()
-	s.settle(n, run(s.one(n), func(_ context.Context, c *Claim) error {
+	s.settle(n, run(s.one(n), func(_ context.Context, c *jobrun.Claim) error {
 		if text != "" {
 			fmt.Fprint(c.Output(), text)
 		}
@@ -32,28 +32,28 @@ func (s *space) newParts(id string, at *store.OutputQuery) string {
 	return fmt.Sprint(out.Parts(at))
 }
 
-func (s *space) waitsFor(name string) func(*Claim) error {
-	return func(c *Claim) error {
+func (s *space) waitsFor(name string) func(*jobrun.Claim) error {
+	return func(c *jobrun.Claim) error {
 		_, err := c.WaitFor(s.ctx, name, time.Minute, nil)
 		return err
 	}
 }
 
-func (s *space) savesAndReturns(err error) func(*Claim) error {
-	return func(c *Claim) error {
+func (s *space) savesAndReturns(err error) func(*jobrun.Claim) error {
+	return func(c *jobrun.Claim) error {
 		s.ok(c.Save(s.ctx, "page", c.Fence))
 		return err
 	}
 }
 
-func returns(err error) func(*Claim) error { return func(*Claim) error { return err } }
+func returns(err error) func(*jobrun.Claim) error { return func(*jobrun.Claim) error { return err } }
 
 func TestOutputGoesOnOnlyIfTheJobResumes(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		const goesOn, startsOver = "[{two 0 false false}]", "[{two 0 true false}]"
 		n := s.session("n-1")
 		for name, tt := range map[string]struct {
-			end        func(*Claim) error
+			end        func(*jobrun.Claim) error
 			next, want string
 		}{
 			"a wait":                    {s.waitsFor("go"), goesOn, "one two\n"},
@@ -86,7 +86,7 @@ func TestOutputOutlastsSilentAttemptsAndRepeatedWrites(t *testing.T) {
 		s.write(c, 0, "tw")
 		s.write(c, 0, "two")
 		s.write(c, 0, "tw")
-		s.settle(n, run(c, func(_ context.Context, c *Claim) error { return s.savesAndReturns(jobrun.ErrMove)(c) }))
+		s.settle(n, run(c, func(_ context.Context, c *jobrun.Claim) error { return s.savesAndReturns(jobrun.ErrMove)(c) }))
 		s.settle(n, s.one(n).Settle("n", nil))
 		if got := s.newParts(id, &at); got != "[{two 0 false false}]" {
 			t.Errorf("after the end the follower gets %s", got)

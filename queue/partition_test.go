@@ -4,6 +4,7 @@ import (
 	"strconv"
 	"testing"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
@@ -31,7 +32,7 @@ func TestPartitionsFallIntoEightEighthsOfTheSlots(t *testing.T) {
 		names, eighths := map[string]bool{}, map[int]bool{}
 		for key := range 100 {
 			name := Partition(queue, strconv.Itoa(key))
-			if err := CheckName("queue", name); err != nil {
+			if err := jobdata.CheckName("queue", name); err != nil {
 				t.Fatal(err)
 			}
 			names[name], eighths[rediscluster.Slot(keys.Of(name, "jobs"))*8/rediscluster.Slots] = true, true

@@ -120,7 +120,7 @@ func TestNamesAndIDs(t *testing.T) {
 		"": false, ".": false, "..": false, "cluster": false, strings.Repeat("x", 101): false, "a b": false, "a:b": false, "{a}": false,
 		"é": false, "a\n": false, "a\x00": false, "a/b": false, "*": false, "a*": false, "[a]": false, " a": false, "\xff": false, "А": false,
 	} {
-		if err := CheckName("queue", name); (err == nil) != good || err != nil && (!errors.Is(err, ErrBadInput) || !strings.Contains(err.Error(), "queue")) {
+		if err := jobdata.CheckName("queue", name); (err == nil) != good || err != nil && (!errors.Is(err, ErrBadInput) || !strings.Contains(err.Error(), "queue")) {
 			t.Errorf("name %q: %v", name, err)
 		}
 	}
@@ -128,7 +128,7 @@ func TestNamesAndIDs(t *testing.T) {
 		"a": true, "order:42/refund?x={y}*": true, "%s": true, strings.Repeat("~", 100): true,
 		"": false, "a b": false, "a\n": false, "a\t": false, "\x7f": false, "é": false, strings.Repeat("x", 101): false,
 	} {
-		if err := CheckID(id); (err == nil) != good || err != nil && !errors.Is(err, ErrBadInput) {
+		if err := jobdata.CheckID(id); (err == nil) != good || err != nil && !errors.Is(err, ErrBadInput) {
 			t.Errorf("id %q: %v", id, err)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
@@ -91,7 +92,7 @@ func TestALongPollDoesNotJoin(t *testing.T) {
 		s.adds("a")
 		before := s.snapshot()
 		s.wake()
-		if _, err := n.Poll(s.ctx, s.c.store, q, jobrun.Fetch{Want: 1}, time.Second); !errors.Is(err, ErrOvertaken) {
+		if _, err := n.Poll(s.ctx, s.c.store, q, jobrun.Fetch{Want: 1}, time.Second); !errors.Is(err, jobdata.ErrOvertaken) {
 			t.Errorf("%v, want ErrOvertaken: whose claims would the sweeper look for?", err)
 		}
 		delete(before, "wake") // the token is taken: who is told so exchanges
@@ -134,7 +135,7 @@ func (a *machine) poll(t *rapid.T) {
 	}
 	turn := a.nodes[name].Sequence(q).N + jobrun.PollAhead + 1
 	a.did(t, "exchange", func() string { return said(a.m.poll(name, turn, want, room)) })
-	if errors.Is(err, ErrOvertaken) { // it has the token
+	if errors.Is(err, jobdata.ErrOvertaken) { // it has the token
 		a.exchangeOf(t, name)
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/store/redisurl"
 	"github.com/kelpiehq/kelpie/internal/testkit/patient"
 )
 
@@ -201,7 +202,7 @@ func (s *space) through(o Options, tune func(*redis.Options), decide func(comman
 		})
 	} else {
 		p = newProxy(s.t, s.rdb.(*redis.Client).Options().Addr, decide)
-		opts, err := ParseURL("redis://" + p.listener.Addr().String())
+		opts, err := redisurl.ParseURL("redis://" + p.listener.Addr().String())
 		s.ok(err)
 		tune(opts)
 		rdb = patient.Client(redis.NewClient(opts))

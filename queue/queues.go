@@ -1,16 +1,13 @@
 package queue
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"strings"
-
-	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/store/sender"
 )
 
@@ -31,7 +28,7 @@ func (c *Client) Queues(ctx context.Context) ([]QueueInfo, error) {
 // Queue returns the job counts and settings of one queue. It returns ErrNoQueue if the queue was never used, or
 // was removed.
 func (c *Client) Queue(ctx context.Context, name string) (QueueInfo, error) {
-	if err := CheckName("queue", name); err != nil {
+	if err := jobdata.CheckName("queue", name); err != nil {
 		return QueueInfo{}, err
 	}
 	if err := c.requireQueue(ctx, name); err != nil {
@@ -56,7 +53,7 @@ func (c *Client) Resume(ctx context.Context, queue string) error {
 	return c.setPause(ctx, "resume", queue, "0", "")
 }
 
-// MaxLimit is the largest value that Client.Limit, Client.LimitCapacity and Client.LimitDead accept.
+// MaxLimit is the largest value of Limits.Active, Limits.Capacity and Limits.DeadLimit.
 const MaxLimit = jobdata.MaxActive
 
 // Limit sets the concurrency limit of a queue: how many of its jobs may be active at the same time, on all
@@ -78,7 +75,7 @@ func (c *Client) setPause(ctx context.Context, op, queue, paused, most string) e
 
 // change sends a command that changes the settings of a queue, which must exist.
 func (c *Client) change(ctx context.Context, op, queue string, m sender.Command) error {
-	if err := CheckName("queue", queue); err != nil {
+	if err := jobdata.CheckName("queue", queue); err != nil {
 		return err
 	}
 	err := c.requireQueue(ctx, queue)
@@ -99,7 +96,7 @@ func (c *Client) change(ctx context.Context, op, queue string, m sender.Command)
 //     jobs are being moved into it, or a live node serves it or declares its limits.
 //   - ErrUnknown: Redis did not reply, so the queue may or may not have been removed.
 func (c *Client) RemoveQueue(ctx context.Context, queue string) error {
-	if err := CheckName("queue", queue); err != nil {
+	if err := jobdata.CheckName("queue", queue); err != nil {
 		return err
 	}
 	err := c.requireQueue(ctx, queue)
@@ -118,7 +115,7 @@ func (c *Client) RemoveQueue(ctx context.Context, queue string) error {
 // requireUnserved returns an error if a live node serves or declares the queue: the node would
 // register it again at its next reconciliation.
 func (c *Client) requireUnserved(ctx context.Context, queue string) error {
-	nodes, err := store.RepeatRead(ctx, c.store, func() ([]NodeInfo, error) { return c.Nodes(ctx) })
+	nodes, err := store.RepeatRead(ctx, c.store, func() ([]nodestore.NodeInfo, error) { return nodestore.Of(c).Nodes(ctx) })
 	var names []string
 	for _, n := range nodes {
 		if _, serves := n.Queues[queue]; serves || n.Pulled[queue] != nil {
@@ -192,89 +189,6 @@ func (c *Client) requireQueue(ctx context.Context, queue string) error {
 		err = ErrNoQueue
 	}
 	return err
-}
-
-// sized are the keys of a queue that may become large.
-var sized = []string{"jobs", "tries", "waiting", "fifo", "gaps", "delayed", "active", "senders", "dead", "completed", "cancelled", "meta", "minutes",
-	"results", "progress", "lines", "rates", "groups", "turns", "timers", "slots", "unsorted", "relayed", "saved", "output", "texts"}
-
-// usageSamples is how many entries of a key Redis looks at to estimate its size.
-const usageSamples = 50
-
-// Bytes returns Redis's estimate of how many bytes of memory each queue uses, in the order of queues.
-//
-// It returns ErrRefused if the Redis user may not run MEMORY USAGE, which no other call needs. The text of the
-// error contains the command that grants this permission.
-func (c *Client) Bytes(ctx context.Context, queues ...string) ([]int64, error) {
-	out := make([]int64, 0, len(queues))
-	for some := range slices.Chunk(queues, page) {
-		sizes, err := c.measure(ctx, some, usageSamples)
-		if err != nil && strings.Contains(err.Error(), "syntax") { // miniredis takes no SAMPLES
-			sizes, err = c.measure(ctx, some)
-		}
-		if err != nil {
-			return nil, store.Wrap("measure", "", "", c.store.ExplainRefusal(err, store.OptionalCommand))
-		}
-		out = append(out, sizes...)
-	}
-	return out, nil
-}
-
-func (c *Client) measure(ctx context.Context, queues []string, samples ...int) ([]int64, error) {
-	pipe := c.store.Pipeline()
-	var sizes []*redis.IntCmd
-	for _, q := range queues {
-		for _, key := range sized {
-			sizes = append(sizes, pipe.MemoryUsage(ctx, c.store.Keys.Of(q, key), samples...))
-		}
-	}
-	store.SendPipeline(ctx, pipe)
-	out := make([]int64, len(queues))
-	for i, size := range sizes {
-		if err := size.Err(); err != nil && !store.IsNil(err) {
-			return nil, err
-		}
-		out[i/len(sized)] += size.Val()
-	}
-	return out, nil
-}
-
-// KindInfo describes how much of a queue is taken up by the jobs of one kind (job type).
-type KindInfo struct {
-	// Kind is the name of the kind.
-	Kind string
-
-	// Jobs is the number of jobs of this kind that Redis stores, including ended jobs.
-	Jobs int64
-
-	// Share is the fraction of the queue's bytes that these jobs use, from 0 to 1.
-	Share float64
-}
-
-// kindSample is how many jobs Kinds looks at.
-const kindSample = 1000
-
-// Kinds returns the kinds (job types) of the jobs in a queue, sorted by the bytes that they use, the largest
-// first. For a queue with more than 1,000 jobs the result is estimated from a sample, so rare kinds may be
-// missing.
-func (c *Client) Kinds(ctx context.Context, queue string) ([]KindInfo, error) {
-	r, err := c.store.Run(ctx, store.KindsScript, queue, kindSample)
-	if err != nil {
-		return nil, store.Wrap("list kinds", queue, "", err)
-	}
-	all, list := r.Int(2), r.List(3)
-	var seen, bytes int64
-	for i := 0; i+2 < len(list); i += 3 {
-		seen, bytes = seen+list.Int(i+1), bytes+list.Int(i+2)
-	}
-	var out []KindInfo
-	for i := 0; i+2 < len(list); i += 3 {
-		out = append(out, KindInfo{
-			Kind: list.Str(i), Jobs: (list.Int(i+1)*all + seen/2) / seen, Share: float64(list.Int(i+2)) / float64(bytes),
-		})
-	}
-	slices.SortFunc(out, func(a, b KindInfo) int { return cmp.Or(cmp.Compare(b.Share, a.Share), cmp.Compare(a.Kind, b.Kind)) })
-	return out, nil
 }
 
 type (

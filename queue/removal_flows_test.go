@@ -6,6 +6,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/features/flows"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -21,10 +22,10 @@ func TestARemovedQueueLeavesTheQueuesOfFlows(t *testing.T) {
 		testkit.Check(t, d.Step(ctx, flows.Definition{Name: "s", Request: queue.Request{Kind: "k", JobOptions: queue.JobOptions{Queue: name}}}))
 		testkit.Check(t, d.Job(ctx, "s", []byte("1")))
 		testkit.Must(d.Start(ctx))
-		testkit.Check(t, c.Store().Register(ctx, name))
+		testkit.Check(t, store.Of(c).Register(ctx, name))
 	}
 	testkit.Check(t, c.RemoveQueue(ctx, "old"))
-	if got := c.Store().Redis.SMembers(ctx, c.Store().Keys.Flow("", "queues")).Val(); !slices.Equal(got, []string{"kept"}) {
+	if got := store.Of(c).Redis.SMembers(ctx, store.Of(c).Keys.Flow("", "queues")).Val(); !slices.Equal(got, []string{"kept"}) {
 		t.Errorf("the queues of flows are %q", got)
 	}
 }

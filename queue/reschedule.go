@@ -40,7 +40,7 @@ func (c *Client) rescheduleOne(ctx context.Context, queue, id string, delay time
 	if err := o.check(); err != nil {
 		return time.Time{}, err
 	}
-	if err := CheckID(id); err != nil {
+	if err := jobdata.CheckID(id); err != nil {
 		return time.Time{}, err
 	}
 	results, due := c.rescheduleHere(ctx, queue, []string{id}, bulkstore.DueTime{Delay: delay, At: at})

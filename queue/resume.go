@@ -60,7 +60,7 @@ func Once[T any](ctx context.Context, job jobrun.Attempt, name string, f func(co
 //     timed out.
 //   - ErrTooLarge: the job's signals would exceed 64 KiB in total.
 func (c *Client) Signal(ctx context.Context, queue, id, name string, v any) error {
-	if err := cmp.Or(CheckName("queue", queue), CheckID(id)); err != nil {
+	if err := cmp.Or(jobdata.CheckName("queue", queue), jobdata.CheckID(id)); err != nil {
 		return err
 	}
 	return c.store.Follow(ctx, c.call.Reach, queue, id, func(queue string) error { return c.store.Signal(ctx, queue, id, name, v) })

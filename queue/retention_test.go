@@ -66,11 +66,11 @@ func TestJobsGetTheRetentionOfTheirQueue(t *testing.T) {
 func TestTheRetentionOfAQueueOutlastsOtherSettingsAndEndsWithZero(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		n, before := s.session("n-1"), s.add(JobOptions{})
-		s.ok(errors.Join(s.c.LimitCapacity(s.ctx, q, 9), s.c.SetRetention(s.ctx, q, week), s.c.LimitCapacity(s.ctx, q, 0)))
+		s.ok(errors.Join(s.c.SetLimits(s.ctx, q, Limits{Capacity: new(9)}), s.c.SetRetention(s.ctx, q, week), s.c.SetLimits(s.ctx, q, Limits{Capacity: new(0)})))
 		first := s.add(JobOptions{})
 		s.ok(errors.Join(s.c.store.KeepLog(s.ctx, q, true), s.c.store.KeepLog(s.ctx, q, false)))
 		second := s.add(JobOptions{})
-		s.ok(errors.Join(s.c.LimitCapacity(s.ctx, q, 4), s.c.SetRetention(s.ctx, q, 0)))
+		s.ok(errors.Join(s.c.SetLimits(s.ctx, q, Limits{Capacity: new(4)}), s.c.SetRetention(s.ctx, q, 0)))
 		after := s.add(JobOptions{})
 		s.wantFull(JobOptions{})
 		for id, want := range map[string]time.Duration{before: 0, first: week, second: week, after: 0} {
@@ -80,7 +80,7 @@ func TestTheRetentionOfAQueueOutlastsOtherSettingsAndEndsWithZero(t *testing.T) 
 		}
 		s.settle(n, s.one(n).Settle("n", nil))
 		s.wantKept(n, first, week)
-		if s.ok(s.c.LimitCapacity(s.ctx, q, 0)); s.rdb.HExists(s.ctx, s.key("meta"), "log").Val() {
+		if s.ok(s.c.SetLimits(s.ctx, q, Limits{Capacity: new(0)})); s.rdb.HExists(s.ctx, s.key("meta"), "log").Val() {
 			t.Error("each enqueue still looks for the settings")
 		}
 		for _, d := range []time.Duration{-1, jobdata.MaxDelay + 1} {

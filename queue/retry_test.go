@@ -13,7 +13,7 @@ import (
 
 func (s *space) retryWith(o RetryOptions, ids ...string) {
 	s.t.Helper()
-	for _, r := range s.c.RetryWith(s.ctx, q, ids, o) {
+	for _, r := range s.c.Retry(s.ctx, q, ids, o) {
 		s.ok(r.Err)
 	}
 }
@@ -23,7 +23,7 @@ func TestARetrySpreadsTheDueTimesEvenly(t *testing.T) {
 		s.addMany(250, JobOptions{})
 		s.failAll(s.session("n-1"))
 		dead, start := s.members("dead"), s.now
-		for _, err := range s.c.RetryAllWith(s.ctx, q, Filter{Limit: 240}, RetryOptions{Over: 4 * time.Minute}) {
+		for _, err := range s.c.RetryAll(s.ctx, q, Filter{Limit: 240}, RetryOptions{Over: 4 * time.Minute}) {
 			s.ok(err)
 			s.pass(7 * time.Second) // the time between steps does not count
 		}
@@ -104,7 +104,7 @@ func TestASpreadRetryKeepsExpiryAndUniqueKeys(t *testing.T) {
 		unique := JobOptions{Queue: q, Unique: "key"}
 		all := []string{s.add(JobOptions{}), s.add(JobOptions{Expires: time.Minute}), s.add(unique)}
 		s.failAll(s.session("n-1"))
-		got := s.c.RetryWith(s.ctx, q, all, RetryOptions{Over: time.Hour})
+		got := s.c.Retry(s.ctx, q, all, RetryOptions{Over: time.Hour})
 		if got[0].Err != nil || !errors.Is(got[1].Err, ErrWrongState) || !strings.Contains(got[1].Err.Error(), "would expire") || got[2].Err != nil {
 			t.Fatalf("%+v", got)
 		}
@@ -120,8 +120,8 @@ func TestBadOptionsOfARetryChangeNothing(t *testing.T) {
 		s.adds("j")
 		dead, before := s.failAll(s.session("n-1")), s.snapshot()
 		for want, o := range map[string]RetryOptions{"over -1s: must be 0": {Over: -time.Second}, "priority 10: must be 0 to 9": {Priority: Priority(10)}} {
-			errs := []error{s.c.RetryWith(s.ctx, q, dead, o)[0].Err}
-			for _, err := range s.c.RetryAllWith(s.ctx, q, Filter{}, o) {
+			errs := []error{s.c.Retry(s.ctx, q, dead, o)[0].Err}
+			for _, err := range s.c.RetryAll(s.ctx, q, Filter{}, o) {
 				errs = append(errs, err)
 			}
 			if len(errs) != 2 || strings.Count(fmt.Sprint(errs), want) != 2 {
@@ -137,7 +137,7 @@ func TestABacklogUnderARateShowsItsAge(t *testing.T) {
 		n := s.session("n-1")
 		s.add(JobOptions{Group: "late", Priority: Priority(9), Delay: 30 * time.Second})
 		old := s.add(JobOptions{Group: "b", Priority: Priority(1)})
-		s.ok(s.c.LimitRate(s.ctx, q, Rate{Jobs: 1, Per: time.Hour}))
+		s.ok(s.c.SetLimits(s.ctx, q, Limits{Rate: &Rate{Jobs: 1, Per: time.Hour}}))
 		s.pass(time.Minute)
 		s.add(JobOptions{Group: "a"})
 		s.add(JobOptions{Group: "b"})

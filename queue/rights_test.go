@@ -1,12 +1,8 @@
 package queue
 
 import (
-	"context"
-
-	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/internal/testkit"
-
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -20,6 +16,8 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // leastUser is the command that makes the user of a node, which is a line of
@@ -146,7 +144,7 @@ func TestGroupsWorkWithTheReleasedRights(t *testing.T) {
 }
 
 // noClock replaces TIME in scripts with a command that Redis does not allow there.
-type noClock struct{ dialHook }
+type noClock struct{ noHook }
 
 func (noClock) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
 	return func(ctx context.Context, cmds []redis.Cmder) error {
@@ -162,7 +160,7 @@ func (noClock) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.Process
 func TestTheCheckOfRightsFindsARedisWithoutTimeInScripts(t *testing.T) {
 	t.Parallel()
 	r := restrict(t, redistest.Dedicated(t))
-	r.c.store.Redis.AddHook(noClock{func(next redis.DialHook) redis.DialHook { return next }})
+	r.c.store.Redis.AddHook(noClock{})
 	if err := r.c.store.CheckRights(t.Context()); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "TIME in scripts") {
 		t.Errorf("got %v", err)
 	}
@@ -274,4 +272,13 @@ func TestARightThatAScriptLacksLeavesItsResultUnknown(t *testing.T) {
 	if err := enqueue(); !errors.Is(err, ErrRefused) || IsUnknown(err) || bodies() != 2 {
 		t.Errorf("%v, %d bodies; want it refused before anything was done", err, bodies())
 	}
+}
+
+// noHook is a hook of go-redis that changes nothing. A hook that embeds it needs only the methods that it changes.
+type noHook struct{}
+
+func (noHook) DialHook(next redis.DialHook) redis.DialHook          { return next }
+func (noHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook { return next }
+func (noHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return next
 }

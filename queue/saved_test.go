@@ -15,7 +15,7 @@ import (
 )
 
 // wantPage compares the value "page" that an attempt loads; 0 stands for none.
-func (s *space) wantPage(c *Claim, want int) {
+func (s *space) wantPage(c *jobrun.Claim, want int) {
 	s.t.Helper()
 	page := 0
 	if found, err := c.Load(s.ctx, "page", &page); err != nil || page != want || found != (want != 0) {
@@ -24,7 +24,7 @@ func (s *space) wantPage(c *Claim, want int) {
 }
 
 // wait ends an attempt as a handler does that waits an hour for the signal "go".
-func (s *space) wait(n *jobrun.Session, c *Claim) {
+func (s *space) wait(n *jobrun.Session, c *jobrun.Claim) {
 	s.t.Helper()
 	_, err := c.WaitFor(s.ctx, "go", time.Hour, nil)
 	if outcome, _ := OutcomeOf(err); outcome != OutcomeSnooze {
@@ -160,12 +160,12 @@ func TestAWaitKeepsItsDeadlineAndItsOutcome(t *testing.T) {
 func TestBadValuesMakeTheJobDead(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		half, n := strings.Repeat("x", jobdata.MaxSaved/2), s.session("n-1")
-		wait := func(c *Claim, name string) error { _, err := c.WaitFor(s.ctx, name, time.Hour, nil); return err }
-		once := func(c *Claim) error {
+		wait := func(c *jobrun.Claim, name string) error { _, err := c.WaitFor(s.ctx, name, time.Hour, nil); return err }
+		once := func(c *jobrun.Claim) error {
 			_, err := Once(s.ctx, c, "a", func(context.Context) (int, error) { return 1, nil })
 			return err
 		}
-		fill := func(c *Claim) error {
+		fill := func(c *jobrun.Claim) error {
 			text := "0 0 -"
 			for i := range jobdata.MaxNames - 1 {
 				text += fmt.Sprintf("\nn%d =1.1 1", i)
@@ -175,17 +175,17 @@ func TestBadValuesMakeTheJobDead(t *testing.T) {
 			s.ok(c.Save(s.ctx, "last", 1))
 			return c.Save(s.ctx, "last", 2)
 		}
-		for cause, handle := range map[string]func(c *Claim) error{
-			"save a: the values of a job are over": func(c *Claim) error { return c.Save(s.ctx, "a", half+half) },
-			"save b: the values of a job are over": func(c *Claim) error { s.ok(c.Save(s.ctx, "a", half)); return c.Save(s.ctx, "b", half) },
-			"save a: not JSON":                     func(c *Claim) error { return c.Save(s.ctx, "a", func() {}) },
-			`save a b: name "a b": must be`:        func(c *Claim) error { return c.Save(s.ctx, "a b", 1) },
-			`wait: name "": must be`:               func(c *Claim) error { return wait(c, "") },
-			"wait for a: this name is used":        func(c *Claim) error { s.ok(c.Save(s.ctx, "a", 1)); return wait(c, "a") },
-			"save a: this name is used":            func(c *Claim) error { s.ok(s.c.Signal(s.ctx, q, c.ID, "a", 1)); return c.Save(s.ctx, "a", 1) },
-			"once a: an attempt can use a name":    func(c *Claim) error { s.ok(once(c)); return once(c) },
-			"save more: a job can have 200":        func(c *Claim) error { s.ok(fill(c)); return c.Save(s.ctx, "more", 1) },
-			"wait for more: a job can have 200":    func(c *Claim) error { s.ok(fill(c)); return wait(c, "more") },
+		for cause, handle := range map[string]func(c *jobrun.Claim) error{
+			"save a: the values of a job are over": func(c *jobrun.Claim) error { return c.Save(s.ctx, "a", half+half) },
+			"save b: the values of a job are over": func(c *jobrun.Claim) error { s.ok(c.Save(s.ctx, "a", half)); return c.Save(s.ctx, "b", half) },
+			"save a: not JSON":                     func(c *jobrun.Claim) error { return c.Save(s.ctx, "a", func() {}) },
+			`save a b: name "a b": must be`:        func(c *jobrun.Claim) error { return c.Save(s.ctx, "a b", 1) },
+			`wait: name "": must be`:               func(c *jobrun.Claim) error { return wait(c, "") },
+			"wait for a: this name is used":        func(c *jobrun.Claim) error { s.ok(c.Save(s.ctx, "a", 1)); return wait(c, "a") },
+			"save a: this name is used":            func(c *jobrun.Claim) error { s.ok(s.c.Signal(s.ctx, q, c.ID, "a", 1)); return c.Save(s.ctx, "a", 1) },
+			"once a: an attempt can use a name":    func(c *jobrun.Claim) error { s.ok(once(c)); return once(c) },
+			"save more: a job can have 200":        func(c *jobrun.Claim) error { s.ok(fill(c)); return c.Save(s.ctx, "more", 1) },
+			"wait for more: a job can have 200":    func(c *jobrun.Claim) error { s.ok(fill(c)); return wait(c, "more") },
 		} {
 			id := s.add(JobOptions{})
 			c := s.one(n)
@@ -233,7 +233,7 @@ func TestADeadJobGoesOnUnlessItIsRetriedFromTheStart(t *testing.T) {
 			s.ok(s.c.Signal(s.ctx, q, id, "go", nil))
 			s.pass(time.Hour)
 			s.trim(s.epoch("n-1"))
-			s.ok(s.c.RetryWith(s.ctx, q, []string{id}, o)[0].Err)
+			s.ok(s.c.Retry(s.ctx, q, []string{id}, o)[0].Err)
 			c = s.one(n)
 			s.wantPage(c, 7*(1-want))
 		}
@@ -247,29 +247,29 @@ func TestADeadJobGoesOnUnlessItIsRetriedFromTheStart(t *testing.T) {
 func TestEachEndDeletesTheValues(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		n, epoch := s.session("n-1"), s.epoch("n-1")
-		cancel := func(c *Claim) { _, err := s.c.Cancel(s.ctx, q, c.ID); s.ok(err) }
-		for name, end := range map[string]func(c *Claim){
-			"cancel in a wait": func(c *Claim) { s.wait(n, c); cancel(c) },
-			"cancel while it runs": func(c *Claim) {
+		cancel := func(c *jobrun.Claim) { _, err := s.c.Cancel(s.ctx, q, c.ID); s.ok(err) }
+		for name, end := range map[string]func(c *jobrun.Claim){
+			"cancel in a wait": func(c *jobrun.Claim) { s.wait(n, c); cancel(c) },
+			"cancel while it runs": func(c *jobrun.Claim) {
 				cancel(c)
 				err := c.Save(s.ctx, "page", 2)
 				s.wantError("Save", err, ErrCancelled)
 				s.settle(n, c.Settle("n", err))
 			},
-			"cancel and crash": func(c *Claim) {
+			"cancel and crash": func(c *jobrun.Claim) {
 				s.settle(n, c.Released())
 				cancel(s.one(s.session("other-1")))
 				s.reclaim(epoch, "other-1")
 			},
-			"remove": func(c *Claim) { _, err := s.c.Remove(s.ctx, q, c.ID, true); s.ok(err) },
-			"purge": func(c *Claim) {
+			"remove": func(c *jobrun.Claim) { _, err := s.c.Remove(s.ctx, q, c.ID, true); s.ok(err) },
+			"purge": func(c *jobrun.Claim) {
 				s.wait(n, c)
 				for _, err := range s.c.Purge(s.ctx, q, Delayed) {
 					s.ok(err)
 				}
 			},
-			"an attempt that does not load": func(c *Claim) { s.settle(n, c.Released()); s.settle(n, s.one(n).Settle("n", nil)) },
-			"expiry": func(c *Claim) {
+			"an attempt that does not load": func(c *jobrun.Claim) { s.settle(n, c.Released()); s.settle(n, s.one(n).Settle("n", nil)) },
+			"expiry": func(c *jobrun.Claim) {
 				s.wait(n, c)
 				s.pass(2 * time.Minute)
 				s.wantError("too late", s.c.Signal(s.ctx, q, c.ID, "go", nil), ErrNoJob)

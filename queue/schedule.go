@@ -132,7 +132,7 @@ func (s Schedule) Check() error {
 // Definition checks the schedule and returns the form that Redis stores. It is for Kelpie's own
 // packages and may change with any release.
 func (s Schedule) Definition() (schedulestore.ScheduleDefinition, error) {
-	if err := CheckName("schedule", s.Name); err != nil {
+	if err := jobdata.CheckName("schedule", s.Name); err != nil {
 		return schedulestore.ScheduleDefinition{}, err
 	}
 	isOwnRetention := s.Job.Retention != 0

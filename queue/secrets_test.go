@@ -23,6 +23,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/store/redisurl"
 	"github.com/kelpiehq/kelpie/internal/testkit/patient"
 )
 
@@ -300,11 +301,29 @@ func TestAnAddressThatNamesFilesIsChecked(t *testing.T) {
 			t.Errorf("%s: %v, want %q", address, err, want)
 		}
 	}
-	if err := CheckURL("rediss://h?ca=/does/not/exist"); err != nil {
+	if err := redisurl.CheckURL("rediss://h?ca=/does/not/exist"); err != nil {
 		t.Errorf("the check of an address read its files: %v", err)
 	}
-	o, err := ParseURL("rediss://h?skip_verify=false&db=3&ca=" + a.file("ca.crt"))
-	if err != nil || o.TLSConfig.InsecureSkipVerify || o.DB != 3 || o.ConnMaxIdleTime != idleFor {
+	o, err := redisurl.ParseURL("rediss://h?skip_verify=false&db=3&ca=" + a.file("ca.crt"))
+	if err != nil || o.TLSConfig.InsecureSkipVerify || o.DB != 3 || o.ConnMaxIdleTime != 30*time.Second {
 		t.Errorf("%+v, %v", o, err)
+	}
+}
+
+func TestACertificateMayHaveAByteOrderMark(t *testing.T) {
+	t.Parallel()
+	a := newAuthority(t, "ours")
+	a.issue("client", "client")
+	for _, name := range []string{"ca.crt", "client.crt", "client.key"} {
+		pem, err := os.ReadFile(a.file(name))
+		if err == nil {
+			err = os.WriteFile(a.file(name), append([]byte("\ufeff"), pem...), 0o600)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	if _, err := redisurl.ParseURL("rediss://h?ca=" + a.file("ca.crt") + "&cert=" + a.file("client.crt") + "&key=" + a.file("client.key")); err != nil {
+		t.Error(err)
 	}
 }

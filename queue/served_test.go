@@ -3,27 +3,29 @@ package queue
 import (
 	"slices"
 	"testing"
+
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 )
 
 func TestServed(t *testing.T) {
-	mail := NodeInfo{Name: "a", Queues: map[string]int{"mail": 1}, Kinds: []string{"send"}}
-	both := NodeInfo{Name: "b", Queues: map[string]int{"mail": 1, "images": 2}, Kinds: []string{"resize"}, Draining: true}
-	silent := NodeInfo{Name: "c"}
+	mail := nodestore.NodeInfo{Name: "a", Queues: map[string]int{"mail": 1}, Kinds: []string{"send"}}
+	both := nodestore.NodeInfo{Name: "b", Queues: map[string]int{"mail": 1, "images": 2}, Kinds: []string{"resize"}, Draining: true}
+	silent := nodestore.NodeInfo{Name: "c"}
 	for name, tt := range map[string]struct {
-		nodes       []NodeInfo
+		nodes       []nodestore.NodeInfo
 		queue, kind string
 		servesQueue bool
 		servesKind  bool
 	}{
 		"without a node nothing is served":                   {nil, "mail", "send", false, false},
-		"a kind is served by the nodes of its queue":         {[]NodeInfo{mail, both}, "mail", "send", true, true},
-		"a handler on a node of other queues is no help":     {[]NodeInfo{mail, both}, "images", "send", true, false},
-		"a queue that no node has is not served":             {[]NodeInfo{mail, both}, "image", "resize", false, false},
-		"a node that drains still serves its queues":         {[]NodeInfo{both}, "images", "resize", true, true},
-		"a node that has not described itself may serve all": {[]NodeInfo{mail, silent}, "image", "any", true, true},
+		"a kind is served by the nodes of its queue":         {[]nodestore.NodeInfo{mail, both}, "mail", "send", true, true},
+		"a handler on a node of other queues is no help":     {[]nodestore.NodeInfo{mail, both}, "images", "send", true, false},
+		"a queue that no node has is not served":             {[]nodestore.NodeInfo{mail, both}, "image", "resize", false, false},
+		"a node that drains still serves its queues":         {[]nodestore.NodeInfo{both}, "images", "resize", true, true},
+		"a node that has not described itself may serve all": {[]nodestore.NodeInfo{mail, silent}, "image", "any", true, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := ServedBy(tt.nodes)
+			s := nodestore.ServedBy(tt.nodes)
 			if s.Nodes() != len(tt.nodes) || s.Queue(tt.queue) != tt.servesQueue || s.Kind(tt.queue, tt.kind) != tt.servesKind {
 				t.Errorf("nodes %d, queue %v, kind %v; want %d, %v, %v", s.Nodes(), s.Queue(tt.queue), s.Kind(tt.queue, tt.kind),
 					len(tt.nodes), tt.servesQueue, tt.servesKind)
@@ -33,13 +35,13 @@ func TestServed(t *testing.T) {
 }
 
 func TestUnservedKinds(t *testing.T) {
-	old := NodeInfo{Name: "a", Queues: map[string]int{"mail": 1}, Kinds: []string{"send"},
+	old := nodestore.NodeInfo{Name: "a", Queues: map[string]int{"mail": 1}, Kinds: []string{"send"},
 		Unserved: map[string][]string{"mail": {"sned", "new"}}}
-	updated := NodeInfo{Name: "b", Queues: map[string]int{"mail": 1}, Kinds: []string{"new", "send"}}
-	if got := ServedBy([]NodeInfo{old, updated}).UnservedKinds("mail"); !slices.Equal(got, []string{"sned"}) {
+	updated := nodestore.NodeInfo{Name: "b", Queues: map[string]int{"mail": 1}, Kinds: []string{"new", "send"}}
+	if got := nodestore.ServedBy([]nodestore.NodeInfo{old, updated}).UnservedKinds("mail"); !slices.Equal(got, []string{"sned"}) {
 		t.Errorf("%v, want only the kind that no node has", got)
 	}
-	if got := ServedBy([]NodeInfo{updated}).UnservedKinds("mail"); got != nil {
+	if got := nodestore.ServedBy([]nodestore.NodeInfo{updated}).UnservedKinds("mail"); got != nil {
 		t.Errorf("%v of a node that says nothing of it, want none", got)
 	}
 }

@@ -225,12 +225,12 @@ func TestStaleIsNotCountedForWhatIsSentAgainOrTwice(t *testing.T) {
 func TestACancelMarkEndsTheAttemptWhateverItsOutcome(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		n, epoch := s.session("n-1"), s.epoch("n-2")
-		ends := map[string]func(c *Claim) *jobrun.Result{
-			"ok":    func(c *Claim) *jobrun.Result { return c.Settle("n", nil) },
-			"fails": func(c *Claim) *jobrun.Result { return c.Settle("n", errBroke) },
-			"back":  func(c *Claim) *jobrun.Result { return c.Released() },
+		ends := map[string]func(c *jobrun.Claim) *jobrun.Result{
+			"ok":    func(c *jobrun.Claim) *jobrun.Result { return c.Settle("n", nil) },
+			"fails": func(c *jobrun.Claim) *jobrun.Result { return c.Settle("n", errBroke) },
+			"back":  func(c *jobrun.Claim) *jobrun.Result { return c.Released() },
 			"dies":  nil,
-			"kept":  func(c *Claim) *jobrun.Result { return c.Settle("n", ErrCancelled) },
+			"kept":  func(c *jobrun.Claim) *jobrun.Result { return c.Settle("n", ErrCancelled) },
 		}
 		for id := range ends {
 			o := JobOptions{ID: id}

@@ -26,7 +26,7 @@ type twin struct {
 	short bool // its scripts may take their short paths
 	node  *jobrun.Session
 	jobs  int
-	held  []*Claim
+	held  []*jobrun.Claim
 }
 
 func newTwin(t *testing.T, short bool) *twin {
@@ -132,9 +132,9 @@ func drawCall(t *rapid.T) func(*twin) any {
 	}
 	return pick(t, "other",
 		func(w *twin) any {
-			return errors.Join(w.c.Resume(w.ctx, q), w.c.Limit(w.ctx, q, 0), w.c.LimitCapacity(w.ctx, q, 0), w.c.SetRetention(w.ctx, q, 0))
+			return errors.Join(w.c.Resume(w.ctx, q), w.c.Limit(w.ctx, q, 0), w.c.SetLimits(w.ctx, q, Limits{Capacity: new(0)}), w.c.SetRetention(w.ctx, q, 0))
 		},
-		func(w *twin) any { return w.c.LimitCapacity(w.ctx, q, 2) },
+		func(w *twin) any { return w.c.SetLimits(w.ctx, q, Limits{Capacity: new(2)}) },
 		func(w *twin) any { return fmt.Sprint(w.c.Cancel(w.ctx, q, fmt.Sprint("j", w.jobs))) },
 		func(w *twin) any { return w.rdb.HSet(w.ctx, w.key("meta"), "ends", w.now.UnixMilli()+1).Err() }, // a listener, until time passes
 		func(w *twin) any { return fmt.Sprint(w.c.Cancel(w.ctx, q, "k1")) },
@@ -184,7 +184,7 @@ var shortCalls = map[string]struct {
 	"enqueue, priority":  {13, enqueueWith(JobOptions{Queue: q, Priority: Priority(9)})},
 	"enqueue with delay": {12, enqueueWith(JobOptions{Queue: q, Delay: time.Hour})},
 	"enqueue, capacity": {17, func(s *space, n *jobrun.Session) func() error {
-		s.ok(s.c.LimitCapacity(s.ctx, q, 10))
+		s.ok(s.c.SetLimits(s.ctx, q, Limits{Capacity: new(10)}))
 		s.add(JobOptions{}) // the client learns that the queue needs all keys
 		s.one(n)
 		return enqueueWith(JobOptions{Queue: q})(s, n)

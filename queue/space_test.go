@@ -153,12 +153,12 @@ func (s *space) exchange(n *jobrun.Session, x jobrun.Fetch) *jobrun.FetchReply {
 }
 
 // claim takes up to want jobs; one claims exactly one.
-func (s *space) claim(n *jobrun.Session, want int) []*Claim {
+func (s *space) claim(n *jobrun.Session, want int) []*jobrun.Claim {
 	s.t.Helper()
 	return s.exchange(n, jobrun.Fetch{Want: want}).Claims
 }
 
-func (s *space) one(n *jobrun.Session) *Claim {
+func (s *space) one(n *jobrun.Session) *jobrun.Claim {
 	s.t.Helper()
 	got := s.exchange(n, jobrun.Fetch{Want: 1, Suspects: jobrun.Room{Free: 1, All: 1}}).Claims
 	if len(got) != 1 {
@@ -290,7 +290,7 @@ func (s *space) wantWaiting(want string) {
 
 func redisZ(score float64, id string) redis.Z { return redis.Z{Score: score, Member: id} }
 
-func ids(claims []*Claim) string {
+func ids(claims []*jobrun.Claim) string {
 	var out []string
 	for _, c := range claims {
 		out = append(out, c.ID)

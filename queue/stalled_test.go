@@ -13,7 +13,7 @@ import (
 func TestASilentWorkerCostsAJobTheSameAsADeadNode(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		epoch := s.epoch("n-z")
-		crashUntilDead := func(id string, attempts int, crash func(session string, n *jobrun.Session, c *Claim)) (life string) {
+		crashUntilDead := func(id string, attempts int, crash func(session string, n *jobrun.Session, c *jobrun.Claim)) (life string) {
 			s.add(JobOptions{ID: id, MaxAttempts: attempts})
 			for i := 0; i < 12 && s.state(id) != Dead; i++ {
 				session := fmt.Sprint(id, "-", i)
@@ -28,19 +28,21 @@ func TestASilentWorkerCostsAJobTheSameAsADeadNode(t *testing.T) {
 			return life
 		}
 		for attempts := 1; attempts <= 6; attempts++ {
-			onNodes := crashUntilDead(fmt.Sprint("node", attempts), attempts, func(session string, _ *jobrun.Session, c *Claim) {
+			onNodes := crashUntilDead(fmt.Sprint("node", attempts), attempts, func(session string, _ *jobrun.Session, c *jobrun.Claim) {
 				if c.IsSuspect() {
 					s.die(epoch, session)
 				} else {
 					s.reclaim(epoch, session) // without a culprit
 				}
 			})
-			onWorkers := crashUntilDead(fmt.Sprint("worker", attempts), attempts, func(_ string, n *jobrun.Session, c *Claim) { s.settle(n, c.Stalled("n", errBroke)) })
+			onWorkers := crashUntilDead(fmt.Sprint("worker", attempts), attempts, func(_ string, n *jobrun.Session, c *jobrun.Claim) { s.settle(n, c.Stalled("n", errBroke)) })
 			if onNodes != onWorkers {
 				t.Errorf("with %d attempts on nodes:\n%son pull workers:\n%s", attempts, onNodes, onWorkers)
 			}
-			onNodes = crashUntilDead(fmt.Sprint("busy-node", attempts), attempts, func(session string, _ *jobrun.Session, _ *Claim) { s.reclaim(epoch, session) })
-			onWorkers = crashUntilDead(fmt.Sprint("busy-worker", attempts), attempts, func(_ string, n *jobrun.Session, c *Claim) { s.settle(n, jobrun.Crashed(c, "n", true, errBroke)) })
+			onNodes = crashUntilDead(fmt.Sprint("busy-node", attempts), attempts, func(session string, _ *jobrun.Session, _ *jobrun.Claim) { s.reclaim(epoch, session) })
+			onWorkers = crashUntilDead(fmt.Sprint("busy-worker", attempts), attempts, func(_ string, n *jobrun.Session, c *jobrun.Claim) {
+				s.settle(n, jobrun.Crashed(c, "n", true, errBroke))
+			})
 			if onNodes != onWorkers {
 				t.Errorf("with %d attempts on busy nodes:\n%son busy pull workers:\n%s", attempts, onNodes, onWorkers)
 			}

@@ -263,12 +263,12 @@ func TestAnInputThatCannotBeEncodedStopsItsStrictGroup(t *testing.T) {
 func TestAStrictGroupStopsAtAFullQueueAlsoIfRoomReturns(t *testing.T) {
 	onRedis(t, func(t *testing.T, s *space) {
 		s.add(JobOptions{})
-		s.ok(s.c.LimitCapacity(s.ctx, q, 2))
+		s.ok(s.c.SetLimits(s.ctx, q, Limits{Capacity: new(2)}))
 		var errs []error
 		for _, r := range s.c.EnqueueAll(s.ctx, func(yield func(Request) bool) {
 			for i, group := range []string{"a", "a", "a", "b"} {
 				if i == 2 {
-					s.ok(s.c.LimitCapacity(s.ctx, q, 0)) // it follows the jobs through the same sender
+					s.ok(s.c.SetLimits(s.ctx, q, Limits{Capacity: new(0)})) // it follows the jobs through the same sender
 				}
 				yield(Request{Kind: "k", JobOptions: JobOptions{Queue: q, Group: group, Order: OrderStrict}})
 			}

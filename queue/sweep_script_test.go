@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
@@ -113,12 +114,12 @@ func TestAnOlderEpochIsFencedAndMovesNothing(t *testing.T) {
 func TestRaiseNeedsTheWholeLockAndGoesAboveWhatWasSeen(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		lock := strings.Repeat("t", store.LockTokenLength) + "n-1"
-		if _, err := sweepstore.Of(s.c.store).NewEpoch(s.ctx, lock, 0); !errors.Is(err, ErrLockLost) {
+		if _, err := sweepstore.Of(s.c.store).NewEpoch(s.ctx, lock, 0); !errors.Is(err, jobdata.ErrLockLost) {
 			t.Errorf("nobody holds it: %v", err)
 		}
 		s.ok(s.rdb.Set(s.ctx, s.c.store.SweeperKey(), lock, 0).Err())
 		for _, other := range []string{lock[:store.LockTokenLength], lock + "x", lock[1:], ""} {
-			if _, err := sweepstore.Of(s.c.store).NewEpoch(s.ctx, other, 0); !errors.Is(err, ErrLockLost) {
+			if _, err := sweepstore.Of(s.c.store).NewEpoch(s.ctx, other, 0); !errors.Is(err, jobdata.ErrLockLost) {
 				t.Errorf("with %q: %v", other, err)
 			}
 		}

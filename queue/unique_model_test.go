@@ -32,7 +32,7 @@ type keyedJob struct {
 	due      time.Time // zero after a failure
 	started  bool
 	outdated bool // a newer job took its key while it ran
-	claim    *Claim
+	claim    *jobrun.Claim
 }
 
 func (j *keyedJob) lives() bool { return j.state == Waiting || j.state == Active }
@@ -56,7 +56,7 @@ func (m *keyModel) some(t *rapid.T, states ...State) *keyedJob {
 func (m *keyModel) limit(t *rapid.T) {
 	m.some(t, Waiting, Active) // so the queue exists
 	m.capacity = pick(t, "capacity", 0, 1, 2)
-	m.ok(m.c.LimitCapacity(m.ctx, q, m.capacity))
+	m.ok(m.c.SetLimits(m.ctx, q, Limits{Capacity: new(m.capacity)}))
 }
 
 func (m *keyModel) isFull() bool {

@@ -11,12 +11,12 @@ import (
 
 func TestAReplacedJobStartsNoFurtherAttempt(t *testing.T) {
 	t.Parallel()
-	for name, end := range map[string]func(c *Claim) *jobrun.Result{
-		"failed":   func(c *Claim) *jobrun.Result { return c.Settle("n", errBroke) },
-		"snoozed":  func(c *Claim) *jobrun.Result { return c.Settle("n", Snooze(0)) },
-		"released": (*Claim).Released,
-		"unserved": (*Claim).Unserved,
-		"stalled":  func(c *Claim) *jobrun.Result { return c.Stalled("n", errBroke) },
+	for name, end := range map[string]func(c *jobrun.Claim) *jobrun.Result{
+		"failed":   func(c *jobrun.Claim) *jobrun.Result { return c.Settle("n", errBroke) },
+		"snoozed":  func(c *jobrun.Claim) *jobrun.Result { return c.Settle("n", Snooze(0)) },
+		"released": (*jobrun.Claim).Released,
+		"unserved": (*jobrun.Claim).Unserved,
+		"stalled":  func(c *jobrun.Claim) *jobrun.Result { return c.Stalled("n", errBroke) },
 		"killed":   nil,
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -19,7 +19,7 @@ import (
 
 // calls has one call of each script that would write, into the space that
 // furnished makes.
-func (s *space) calls(epoch int64, lock string, got []*Claim) map[string]func() error {
+func (s *space) calls(epoch int64, lock string, got []*jobrun.Claim) map[string]func() error {
 	n := s.session("n-1")
 	n.Sequence(q).N = 100
 	return map[string]func() error{
@@ -137,7 +137,7 @@ var callOrder = []string{"report", "appendoutput", "enqueue", "revive", "resched
 	"purge", "remove", "pause", "configure", "retire", "restore"}
 
 // furnish fills every key of the space, so that each script has something to do.
-func (s *space) furnish() (epoch int64, lock string, got []*Claim) {
+func (s *space) furnish() (epoch int64, lock string, got []*jobrun.Claim) {
 	s.t.Helper()
 	n := s.session("n-1")
 	s.ok(s.c.store.KeepLog(s.ctx, q, true))
@@ -250,7 +250,7 @@ func (s *space) broken(script, name, key string, call func() error) {
 	err := call()
 	switch {
 	case name == "sweeper" && script == "raise":
-		if !errors.Is(err, ErrLockLost) {
+		if !errors.Is(err, jobdata.ErrLockLost) {
 			s.t.Errorf("%s with a foreign %s: %v, want the lock lost", script, name, err)
 		}
 		s.unchanged(before)

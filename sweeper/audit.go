@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -268,12 +269,12 @@ func (a *auditor) countUnserved(ctx context.Context, now time.Time) {
 		return
 	}
 	a.served = now.Add(unservedEvery)
-	nodes, err := a.s.o.Space.Nodes(ctx)
+	nodes, err := nodestore.Of(a.s.o.Space).Nodes(ctx)
 	if err != nil {
 		a.s.record(ctx, "look for unserved queues", err)
 		return
 	}
-	served := queue.ServedBy(nodes)
+	served := nodestore.ServedBy(nodes)
 	names := slices.DeleteFunc(slices.Clone(a.queues), served.Queue)
 	var infos []queue.QueueInfo
 	if len(names) > 0 {

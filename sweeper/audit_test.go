@@ -13,6 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
@@ -25,7 +26,7 @@ func TestNoJobIsLostWhenThePromoterDies(t *testing.T) {
 	ids := w.enqueue("q", jobs, queue.JobOptions{Delay: time.Hour})
 	w.hasten("q")
 	value := lockValue("c001", "n1-a")
-	w.must(w.rdb.Set(w.ctx, w.client.Store().SweeperKey(), value, 0).Err())
+	w.must(w.rdb.Set(w.ctx, store.Of(w.client).SweeperKey(), value, 0).Err())
 	moved := func() int64 { return w.info("q").Waiting }
 	deaths, longest, before := 0, 8*time.Millisecond, int64(0)
 	for ; before < jobs && deaths < 500; deaths++ {
@@ -76,7 +77,7 @@ func TestOtherQueuesStayQuickBesideAnOverdueOne(t *testing.T) {
 	testkit.Gate(t)
 	w := onRedis(t)
 	const overdue = 20_000
-	w.must(w.client.Store().Register(w.ctx, "b"))
+	w.must(store.Of(w.client).Register(w.ctx, "b"))
 	w.enqueue("a", overdue, queue.JobOptions{Delay: time.Hour})
 	w.hasten("a")
 	w.enqueue("c", 1, queue.JobOptions{Delay: time.Hour})
@@ -142,7 +143,7 @@ func TestTrimContinuesUntilNothingIsLeft(t *testing.T) {
 	for _, c := range w.claim("n2-b", "q", ended) {
 		settled = append(settled, c.Settle("n2", nil))
 	}
-	s, err := jobrun.NewSession(w.client.Store(), "n3-c")
+	s, err := jobrun.NewSession(store.Of(w.client), "n3-c")
 	w.must(err)
 	for len(settled) > 0 { // any session may settle a job if it has the token
 		k := min(len(settled), jobrun.MaxSettle)
@@ -165,9 +166,9 @@ func TestAFullDeadListIsTrimmedRarely(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n := w.node("n1-a")
 		n.wires[0].AddHook(distance(10 * ms))
-		w.must(w.client.Store().Register(w.ctx, "q"))
+		w.must(store.Of(w.client).Register(w.ctx, "q"))
 		const limit = 100_000
-		w.must(w.client.LimitDead(w.ctx, "q", limit))
+		w.must(w.client.SetLimits(w.ctx, "q", queue.Limits{DeadLimit: new(limit)}))
 		die := func(from, n int) {
 			dead := make([]redis.Z, n)
 			for i := range dead {
@@ -222,7 +223,7 @@ func TestAQueueThatCannotBeReadIsSurveyedAgain(t *testing.T) {
 		w.enqueue("q", 1, queue.JobOptions{})
 		w.register("n2-b")
 		w.claim("n2-b", "q", 1)
-		_, err := w.client.Store().MarkDead(w.ctx, "n2-b", w.beatOf("n2-b"))
+		_, err := store.Of(w.client).MarkDead(w.ctx, "n2-b", w.beatOf("n2-b"))
 		w.must(err)
 		n.line.breakBy(func(command string) error {
 			if command == "hscan" {
@@ -244,7 +245,7 @@ func TestAQueueThatCannotBeReadIsSurveyedAgain(t *testing.T) {
 func TestAnAuditThatFailedIsMadeAgainSoon(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n := w.node("n1-a").start()
-		w.must(w.client.Store().Register(w.ctx, "q"))
+		w.must(store.Of(w.client).Register(w.ctx, "q"))
 		w.pass(5 * time.Second)
 		n.line.breakBy(func(command string) error {
 			if command == "trim" {

@@ -17,7 +17,7 @@ import (
 // lives reports whether a session is one in Redis.
 func (w *world) lives(session string) bool {
 	w.t.Helper()
-	_, ok, err := w.client.Store().LastBeat(w.ctx, session)
+	_, ok, err := store.Of(w.client).LastBeat(w.ctx, session)
 	w.must(err)
 	return ok
 }
@@ -255,19 +255,19 @@ func TestAStaleListReclaimsNothing(t *testing.T) {
 	w := onRedis(t)
 	ids := w.enqueue("q", 10, queue.JobOptions{})
 	claims := w.claim("n2-b", "q", 10)
-	s, err := jobrun.NewSession(w.client.Store(), "n3-c")
+	s, err := jobrun.NewSession(store.Of(w.client), "n3-c")
 	w.must(err)
 	var settled []*jobrun.Result
 	for _, c := range claims {
 		settled = append(settled, c.Settle("n2", nil))
 	}
-	n2, err := jobrun.NewSession(w.client.Store(), "n2-b")
+	n2, err := jobrun.NewSession(store.Of(w.client), "n2-b")
 	w.must(err)
 	for range 2 { // turn 1 was the claim's
 		_, err = n2.Fetch(w.ctx, "q", jobrun.Fetch{Settle: settled})
 	}
 	w.must(err)
-	got, err := sweepstore.Of(w.client.Store()).Reclaim(w.ctx, "q", 1, "n2-b", "n2", ids)
+	got, err := sweepstore.Of(w.client).Reclaim(w.ctx, "q", 1, "n2-b", "n2", ids)
 	w.must(err)
 	x, err := s.Fetch(w.ctx, "q", jobrun.Fetch{Want: 10})
 	w.must(err)
@@ -284,7 +284,7 @@ func TestJobsOfLiveSessionsAreNeverReclaimed(t *testing.T) {
 	w.enqueue("q", workers*rounds*5, queue.JobOptions{})
 	n := w.node("n1-a")
 	value := lockValue("c016", "n1-a") // a lock that a loaded machine does not lose
-	w.must(w.rdb.Set(w.ctx, w.client.Store().SweeperKey(), value, 0).Err())
+	w.must(w.rdb.Set(w.ctx, store.Of(w.client).SweeperKey(), value, 0).Err())
 	n.occupy(value)
 	n.sweeping()
 	survey := &auditor{term: n.term.Load(), absent: map[string]time.Time{}}
@@ -322,11 +322,11 @@ func (w *world) liveShort(name string, rounds int) {
 	c, _ := w.space(nil)
 	for r := range rounds {
 		session := fmt.Sprintf("%s-%d", name, r)
-		if _, err := c.Store().Heartbeat(w.ctx, store.Heartbeat{Session: session}); err != nil {
+		if _, err := store.Of(c).Heartbeat(w.ctx, store.Heartbeat{Session: session}); err != nil {
 			w.t.Error(err)
 			return
 		}
-		s, err := jobrun.NewSession(c.Store(), session)
+		s, err := jobrun.NewSession(store.Of(c), session)
 		if err != nil {
 			w.t.Error(err)
 			return
@@ -344,7 +344,7 @@ func (w *world) liveShort(name string, rounds int) {
 			w.t.Error(err)
 			return
 		}
-		if _, err := c.Store().Heartbeat(w.ctx, store.Heartbeat{Session: session, Bye: true}); err != nil {
+		if _, err := store.Of(c).Heartbeat(w.ctx, store.Heartbeat{Session: session, Bye: true}); err != nil {
 			w.t.Error(err)
 			return
 		}

@@ -20,7 +20,7 @@ const lookForFlowsEvery = time.Minute
 func (t *term) runFlows(ctx context.Context) {
 	for !t.hasFlows.Load() {
 		if pause(ctx, lookForFlowsEvery, t.flowsFound) && t.flows.Needed(ctx) {
-			space := t.s.o.Space.Store()
+			space := store.Of(t.s.o.Space)
 			t.s.record(ctx, "run flows", space.Force(ctx, func(pipe store.Pipe) { pipe.HSet(ctx, space.Keys.Shared("meta"), "flows", "1") }))
 			t.noteFlows()
 		}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/historystore"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 )
@@ -20,7 +21,7 @@ const foldAfter = 2 * time.Second
 // fold adds each finished minute to the histories until ctx ends. Alive does not watch this loop, because no job
 // depends on it. After an error, the next fold adds the missing minutes too.
 func (t *term) fold(ctx context.Context) {
-	space := t.s.o.Space.Store()
+	space := store.Of(t.s.o.Space)
 	for wait := foldAfter; pause(ctx, wait, nil); {
 		wait = time.Minute
 		now, err := space.Now(ctx)

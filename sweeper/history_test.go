@@ -31,12 +31,12 @@ func (w *world) counted(q string, before time.Time, minutes, n int64, names stri
 
 func (w *world) foldAt(at time.Time, queues ...string) {
 	w.t.Helper()
-	w.must(historystore.Of(w.client.Store()).Fold(w.ctx, queues, at))
+	w.must(historystore.Of(w.client).Fold(w.ctx, queues, at))
 }
 
 func (w *world) wantEnqueued(q string, hour, day, week int64) {
 	w.t.Helper()
-	h, err := historystore.Of(w.client.Store()).History(w.ctx, q)
+	h, err := historystore.Of(w.client).History(w.ctx, q)
 	w.must(err)
 	if got := [3]int64{h.Hour.Sum().Enqueued, h.Day.Sum().Enqueued, h.Week.Sum().Enqueued}; got != [3]int64{hour, day, week} {
 		w.t.Errorf("%s has %v in hour, day and week, want %d %d %d", q, got, hour, day, week)
@@ -60,7 +60,7 @@ func TestHistoryCountsOnceAfterAFoldThatFailed(t *testing.T) {
 			}
 			return nil
 		})
-		if err = historystore.Of(failing.Store()).Fold(w.ctx, []string{"a", "b"}, foldTime); left >= 0 {
+		if err = historystore.Of(failing).Fold(w.ctx, []string{"a", "b"}, foldTime); left >= 0 {
 			w.must(err)
 		}
 		w.foldAt(foldTime.Add(time.Minute), "a", "b")
@@ -101,7 +101,7 @@ func TestHistorySkipsIdleAndBrokenQueues(t *testing.T) {
 	w := onRedis(t)
 	w.counted("a", foldTime, 1, 3, "enqueued")
 	w.must(w.rdb.Set(w.ctx, w.key("broken", "minutes"), "foreign", 0).Err())
-	if err := historystore.Of(w.client.Store()).Fold(w.ctx, []string{"broken", "idle", "a"}, foldTime); !errors.Is(err, queue.ErrWrongType) {
+	if err := historystore.Of(w.client).Fold(w.ctx, []string{"broken", "idle", "a"}, foldTime); !errors.Is(err, queue.ErrWrongType) {
 		t.Errorf("got %v, want a wrong type", err)
 	}
 	w.wantEnqueued(jobdata.SharedName, 3, 3, 3)
@@ -148,11 +148,11 @@ func TestHistoryAndDeathsOutliveTheSweeper(t *testing.T) {
 		second.witness.dead.Store("n1-a", true)
 		first.kill()
 		w.pass(10 * time.Second)
-		_, err := w.client.Store().Heartbeat(w.ctx, store.Heartbeat{Session: "n3-a", Bye: true})
+		_, err := store.Of(w.client).Heartbeat(w.ctx, store.Heartbeat{Session: "n3-a", Bye: true})
 		w.must(err)
 		w.pass(50 * time.Second)
 		w.wantEnqueued(jobdata.SharedName, 4, 4, 4)
-		deaths, err := sweepstore.Of(w.client.Store()).Deaths(w.ctx)
+		deaths, err := sweepstore.Of(w.client).Deaths(w.ctx)
 		if err != nil || len(deaths) != 1 {
 			t.Fatalf("deaths %+v, %v", deaths, err)
 		}

@@ -22,12 +22,12 @@ func (w *world) completeWithOutput(q string, n int, retention time.Duration) (id
 	var results []*jobrun.Result
 	for _, c := range w.claim("worker-"+q, q, n) {
 		piece := joboutput.Piece{Text: []byte(strings.Repeat("x", 50_000))}
-		_, err := w.client.Store().WriteOutput(w.ctx, q, []store.OutputWrite{{ID: c.ID, Token: c.Token(), Piece: piece}})
+		_, err := store.Of(w.client).WriteOutput(w.ctx, q, []store.OutputWrite{{ID: c.ID, Token: c.Token(), Piece: piece}})
 		w.must(err)
 		c.Output()
 		results = append(results, c.Settle("n2", nil))
 	}
-	s, err := jobrun.NewSession(w.client.Store(), "settler-"+q)
+	s, err := jobrun.NewSession(store.Of(w.client), "settler-"+q)
 	w.must(err)
 	_, err = s.Fetch(w.ctx, q, jobrun.Fetch{Settle: results})
 	w.must(err)
@@ -62,7 +62,7 @@ func TestTheSweeperMakesRoomInTheQueueWhoseOutputExpiresFirst(t *testing.T) {
 	deleted := map[string]int64{}
 	for q, all := range ids {
 		for _, id := range all {
-			out, err := w.client.Store().ReadOutput(w.ctx, q, id, store.OutputQuery{})
+			out, err := store.Of(w.client).ReadOutput(w.ctx, q, id, store.OutputQuery{})
 			w.must(err)
 			if out.IsDeleted {
 				deleted[q]++

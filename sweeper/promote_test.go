@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -40,7 +41,7 @@ func TestNextCheck(t *testing.T) {
 func TestPromotionIsExactToATenthOfAMillisecond(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n := w.node("n1-a").start()
-		w.must(w.client.Store().Register(w.ctx, "q"))
+		w.must(store.Of(w.client).Register(w.ctx, "q"))
 		w.pass(5*time.Second + 123456*time.Microsecond)
 		var ids []string
 		delays := []time.Duration{50 * ms, 52 * ms, 999 * ms, 2345 * ms, 9 * time.Second, 9*time.Second + 2*ms, 34567 * ms}
@@ -72,7 +73,7 @@ func TestANewSweeperLooksAtManyQueuesInOneCall(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		const queues = 350
 		for i := range queues {
-			w.must(w.client.Store().Register(w.ctx, fmt.Sprint("q", i)))
+			w.must(store.Of(w.client).Register(w.ctx, fmt.Sprint("q", i)))
 		}
 		overdue := w.enqueue("q349", 1, queue.JobOptions{Delay: ms})[0]
 		w.pass(time.Second)
@@ -103,7 +104,7 @@ func TestANewSweeperLooksAtManyQueuesInOneCall(t *testing.T) {
 // A queue that cannot be read does not block others, and is reported until it can be read.
 func TestAQueueThatCannotBeReadDoesNotBlockOthers(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
-		w.must(w.client.Store().Register(w.ctx, "bad"))
+		w.must(store.Of(w.client).Register(w.ctx, "bad"))
 		w.must(w.rdb.Set(w.ctx, w.key("bad", "delayed"), "x", 0).Err())
 		id := w.enqueue("good", 1, queue.JobOptions{Delay: ms})[0]
 		w.pass(time.Second)
@@ -194,7 +195,7 @@ func TestALostPokeCostsSeconds(t *testing.T) {
 			return nil
 		})
 		n.start()
-		w.must(w.client.Store().Register(w.ctx, "q"))
+		w.must(store.Of(w.client).Register(w.ctx, "q"))
 		w.pass(5 * time.Second)
 		id := w.enqueue("q", 1, queue.JobOptions{Delay: ms})[0]
 		w.pass(checkEvery)
@@ -212,9 +213,9 @@ func TestALostPokeCostsSeconds(t *testing.T) {
 func TestAStrangePokeKeyDelaysNoOtherQueue(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		w.node("n1-a").start()
-		w.must(w.client.Store().Register(w.ctx, "bad", "good"))
+		w.must(store.Of(w.client).Register(w.ctx, "bad", "good"))
 		for i := range 50 {
-			w.must(w.client.Store().Register(w.ctx, fmt.Sprint("more", i)))
+			w.must(store.Of(w.client).Register(w.ctx, fmt.Sprint("more", i)))
 		}
 		w.must(w.rdb.Set(w.ctx, w.key("bad", "poke"), "x", 0).Err())
 		w.pass(5 * time.Second)
@@ -246,7 +247,7 @@ func TestABrokenQueueDoesNotMakeTheSweeperStuck(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, w *world) {
 				n := w.node("n1-a").start()
-				w.must(w.client.Store().Register(w.ctx, "q"))
+				w.must(store.Of(w.client).Register(w.ctx, "q"))
 				w.pass(5 * time.Second)
 				c.fault(w, n)
 				w.pass(time.Minute)
@@ -273,7 +274,7 @@ func TestPromotionContinuesAfterAnyError(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, w *world) {
 				n := w.node("n1-a").start()
-				w.must(w.client.Store().Register(w.ctx, "q"))
+				w.must(store.Of(w.client).Register(w.ctx, "q"))
 				w.pass(5 * time.Second)
 				n.line.breakBy(func(command string) error {
 					if command == "promote" {
@@ -310,7 +311,7 @@ func TestPromotionContinuesAfterAnyError(t *testing.T) {
 func TestAnOutageIsSurvived(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n := w.node("n1-a").start()
-		w.must(w.client.Store().Register(w.ctx, "q"))
+		w.must(store.Of(w.client).Register(w.ctx, "q"))
 		w.pass(5 * time.Second)
 		refused := func(string) error { return fmt.Errorf("dial tcp: connection refused") }
 		n.line.breakBy(refused)
@@ -332,7 +333,7 @@ func TestAnOutageIsSurvived(t *testing.T) {
 func TestTheIdleLoadIsSmall(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n := w.node("n1-a").start()
-		w.must(w.client.Store().Register(w.ctx, "default"))
+		w.must(store.Of(w.client).Register(w.ctx, "default"))
 		w.pass(15 * time.Second)
 		before := n.line.calls("")
 		w.pass(time.Minute)

@@ -144,7 +144,7 @@ func (t *term) countCrash(ctx context.Context, session string, held map[string][
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		t.s.record(ctx, "count a crash", breakerstore.Of(t.s.o.Space.Store()).CountCrash(ctx, jobdata.NodeName(session), held))
+		t.s.record(ctx, "count a crash", breakerstore.Of(t.s.o.Space).CountCrash(ctx, jobdata.NodeName(session), held))
 	}()
 	pause(ctx, 50*time.Millisecond, done)
 	return func() { <-done }

@@ -109,9 +109,9 @@ func TestASilentSessionThatItsSuccessorMarksDeadIsRecoveredAtOnce(t *testing.T) 
 			w.register(session)
 			w.claim(session, "q", 1)
 			w.pass(1900 * ms)
-			beat, _, err := w.client.Store().LastBeat(w.ctx, session)
+			beat, _, err := store.Of(w.client).LastBeat(w.ctx, session)
 			w.must(err)
-			_, err = w.client.Store().MarkDead(w.ctx, session, beat)
+			_, err = store.Of(w.client).MarkDead(w.ctx, session, beat)
 			w.must(err)
 			w.pass(200 * ms)
 			if got := n.Stats().Reclaimed; got != int64(i+1) {
@@ -130,7 +130,7 @@ func TestASessionMarkedDeadByAnotherNodeIsRecovered(t *testing.T) {
 		w.pass(5 * time.Second)
 		w.register("n2-b")
 		w.claim("n2-b", "q", 3)
-		_, err := w.client.Store().Heartbeat(w.ctx, store.Heartbeat{Session: "n2-b", Bye: true})
+		_, err := store.Of(w.client).Heartbeat(w.ctx, store.Heartbeat{Session: "n2-b", Bye: true})
 		w.must(err)
 		w.pass(registryEvery + 10*ms)
 		if i := w.info("q"); i.Waiting != 3 || i.Active != 0 {
@@ -147,10 +147,10 @@ func TestANewSweeperFinishesWhatTheLastOneBegan(t *testing.T) {
 			w.register("n2-b")
 			w.claim("n2-b", q, 3)
 		}
-		_, err := w.client.Store().MarkDead(w.ctx, "n2-b", w.beatOf("n2-b"))
+		_, err := store.Of(w.client).MarkDead(w.ctx, "n2-b", w.beatOf("n2-b"))
 		w.must(err)
 		// the last one came as far as the mark in a, and half of b
-		_, err = sweepstore.Of(w.client.Store()).Reclaim(w.ctx, "a", 1, "n2-b", "n2", nil)
+		_, err = sweepstore.Of(w.client).Reclaim(w.ctx, "a", 1, "n2-b", "n2", nil)
 		w.must(err)
 		w.must(w.rdb.HSet(w.ctx, w.key("b", "holders"), "n2-b", "gone 1").Err())
 		w.node("n1-a").start()
@@ -193,13 +193,13 @@ func TestARecoveryGoesOnAfterErrors(t *testing.T) {
 func TestABrokenQueueDelaysNoRecovery(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n := w.node("n1-a").start()
-		w.must(w.client.Store().Register(w.ctx, "bad"))
+		w.must(store.Of(w.client).Register(w.ctx, "bad"))
 		w.must(w.rdb.Set(w.ctx, w.key("bad", "holders"), "x", 0).Err())
 		w.enqueue("good", 3, queue.JobOptions{})
 		w.pass(registryEvery)                           // who left before the term's first look is the survey's to find
 		for _, left := range []string{"n2-b", "n3-c"} { // nodes that were restarted
 			w.register(left)
-			_, err := w.client.Store().Heartbeat(w.ctx, store.Heartbeat{Session: left, Bye: true})
+			_, err := store.Of(w.client).Heartbeat(w.ctx, store.Heartbeat{Session: left, Bye: true})
 			w.must(err)
 		}
 		w.pass(10 * time.Second)
@@ -235,7 +235,7 @@ func TestNodesThatHaveLeftDelayNoRecovery(t *testing.T) {
 		n.wires[0].AddHook(distance(10 * ms))
 		n.start()
 		for i := range 200 {
-			w.must(w.client.Store().Register(w.ctx, fmt.Sprint("q", i)))
+			w.must(store.Of(w.client).Register(w.ctx, fmt.Sprint("q", i)))
 		}
 		w.enqueue("work", 6, queue.JobOptions{})
 		w.pass(time.Minute)
@@ -247,11 +247,11 @@ func TestNodesThatHaveLeftDelayNoRecovery(t *testing.T) {
 		for i := range 50 {
 			left := fmt.Sprintf("s%d-x", i)
 			w.register(left)
-			_, err := w.client.Store().Heartbeat(w.ctx, store.Heartbeat{Session: left, Bye: true})
+			_, err := store.Of(w.client).Heartbeat(w.ctx, store.Heartbeat{Session: left, Bye: true})
 			w.must(err)
 		}
 		w.pass(registryEvery + 500*ms)
-		_, err := w.client.Store().MarkDead(w.ctx, "n2-b", w.beatOf("n2-b"))
+		_, err := store.Of(w.client).MarkDead(w.ctx, "n2-b", w.beatOf("n2-b"))
 		w.must(err)
 		w.pass(registryEvery + 500*ms)
 		if i := w.info("work"); i.Waiting != 3 {

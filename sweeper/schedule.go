@@ -198,7 +198,7 @@ func rotated(queues []string, turn int) []string {
 func (t *term) awaitPoke(ctx context.Context, queues []string) error {
 	call, cancel := context.WithTimeout(ctx, pokeWait+pokePatience)
 	defer cancel()
-	q, err := t.s.o.Poke.Store().WaitForDue(call, queues, pokeWait)
+	q, err := store.Of(t.s.o.Poke).WaitForDue(call, queues, pokeWait)
 	t.s.record(ctx, "wait for a poke", err)
 	if current := t.s.term.Load(); err == nil && q != "" && current != nil {
 		if current.schedule.poke(q, time.Now()); q == store.FlowsName {

@@ -102,7 +102,7 @@ func New(o Options) (*Sweeper, error) {
 	if err := o.check(); err != nil {
 		return nil, err
 	}
-	return &Sweeper{o: o, store: sweepstore.Of(o.Space.Store()), born: time.Now(), failures: newFailureTracker(o.Log)}, nil
+	return &Sweeper{o: o, store: sweepstore.Of(o.Space), born: time.Now(), failures: newFailureTracker(o.Log)}, nil
 }
 
 // Run competes for the lock, and does the background work while it holds it. It

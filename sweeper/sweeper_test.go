@@ -13,6 +13,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
@@ -72,13 +73,13 @@ func (n *node) occupy(value string) (cause func() error, stop func()) {
 // C148: a sweeper is paused for longer than the lock lasts, and then continues.
 func TestAStaleSweeperIsFencedAndResigns(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
-		w.must(w.client.Store().Register(w.ctx, "q"))
+		w.must(store.Of(w.client).Register(w.ctx, "q"))
 		stale, next := w.node("n1-a"), w.node("n2-b")
-		w.must(w.rdb.Set(w.ctx, w.client.Store().SweeperKey(), lockValue("old", "n1-a"), 0).Err())
+		w.must(w.rdb.Set(w.ctx, store.Of(w.client).SweeperKey(), lockValue("old", "n1-a"), 0).Err())
 		over, _ := stale.occupy(lockValue("old", "n1-a"))
 		w.pass(2 * time.Second)
 		stale.line.breakBy(func(string) error { return errors.New("stopped") }) // neither sees nor does anything
-		w.must(w.rdb.Set(w.ctx, w.client.Store().SweeperKey(), lockValue("new", "n2-b"), 0).Err())
+		w.must(w.rdb.Set(w.ctx, store.Of(w.client).SweeperKey(), lockValue("new", "n2-b"), 0).Err())
 		next.occupy(lockValue("new", "n2-b"))
 		w.pass(9 * time.Second)
 		promoted := stale.Stats().Promoted
@@ -124,7 +125,7 @@ func TestATermWithoutTheLockNeverBegins(t *testing.T) {
 		n := w.node("n1-a")
 		over, _ := n.occupy(lockValue("none", "n1-a"))
 		w.pass(time.Second)
-		if !errors.Is(over(), queue.ErrLockLost) || n.line.calls("promote") != 0 {
+		if !errors.Is(over(), jobdata.ErrLockLost) || n.line.calls("promote") != 0 {
 			t.Errorf("cause %v, %d promotions", over(), n.line.calls("promote"))
 		}
 	})
@@ -135,14 +136,14 @@ func TestATermWithoutTheLockNeverBegins(t *testing.T) {
 func TestTwoSweepersAtOnceAreHarmless(t *testing.T) {
 	w := onRedis(t)
 	value := lockValue("both", "n1-a")
-	w.must(w.rdb.Set(w.ctx, w.client.Store().SweeperKey(), value, 0).Err())
+	w.must(w.rdb.Set(w.ctx, store.Of(w.client).SweeperKey(), value, 0).Err())
 	queues := []string{"a", "b", "c"}
 	ids := map[string][]string{}
 	for _, q := range queues {
 		w.register("dead-" + q)
 		ids[q] = w.enqueue(q, 300, queue.JobOptions{})
 		w.claim("dead-"+q, q, 300)
-		_, err := w.client.Store().MarkDead(w.ctx, "dead-"+q, w.beatOf("dead-"+q))
+		_, err := store.Of(w.client).MarkDead(w.ctx, "dead-"+q, w.beatOf("dead-"+q))
 		w.must(err)
 		for d := range 10 {
 			ids[q] = append(ids[q], w.enqueue(q, 60, queue.JobOptions{Delay: time.Duration(100+d*50) * ms})...)
@@ -181,7 +182,7 @@ func TestTwoSweepersAtOnceAreHarmless(t *testing.T) {
 
 func (w *world) beatOf(session string) int64 {
 	w.t.Helper()
-	beat, _, err := w.client.Store().LastBeat(w.ctx, session)
+	beat, _, err := store.Of(w.client).LastBeat(w.ctx, session)
 	w.must(err)
 	return beat
 }

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/features/flows"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/queue"
 )
 
 // A term is the time from a node's election as the sweeper until it loses the lock. Two things can go wrong in a
@@ -80,7 +80,7 @@ func (t *term) begin(ctx context.Context) bool {
 		case err == nil:
 			t.s.o.Log.Info().Int64("epoch", t.epoch.Load()).Msg("became sweeper")
 			return true
-		case errors.Is(err, queue.ErrLockLost):
+		case errors.Is(err, jobdata.ErrLockLost):
 			t.Resign(err)
 			return false
 		default:
@@ -128,7 +128,7 @@ func (t *term) callWithEpoch(ctx context.Context, step, q string, call func(epoc
 		}
 		t.s.count.fenced.Add(1)
 		if err := t.newEpoch(ctx, fenced.Seen); err != nil {
-			if errors.Is(err, queue.ErrLockLost) {
+			if errors.Is(err, jobdata.ErrLockLost) {
 				t.Resign(fmt.Errorf("another sweeper has taken over: %w", fenced))
 			} else {
 				t.s.record(ctx, "make an epoch", err)

@@ -127,7 +127,7 @@ func (w *world) eventually(what string, ok func() bool) {
 // enqueue adds n jobs and returns their ids.
 func (w *world) enqueue(q string, n int, o queue.JobOptions) []string {
 	w.t.Helper()
-	w.must(w.client.Store().Register(w.ctx, q))
+	w.must(store.Of(w.client).Register(w.ctx, q))
 	o.Queue = q
 	requests := make([]queue.Request, n)
 	for i := range requests {
@@ -158,11 +158,11 @@ func (w *world) state(q, id string) queue.State {
 func (w *world) key(q, what string) string { return w.prefix + ":{" + q + "}:" + what }
 
 // claim lets a session take jobs of a queue until it has n.
-func (w *world) claim(session, q string, n int) []*queue.Claim {
+func (w *world) claim(session, q string, n int) []*jobrun.Claim {
 	w.t.Helper()
-	s, err := jobrun.NewSession(w.client.Store(), session)
+	s, err := jobrun.NewSession(store.Of(w.client), session)
 	w.must(err)
-	var claims []*queue.Claim
+	var claims []*jobrun.Claim
 	for len(claims) < n {
 		x, err := s.Fetch(w.ctx, q, jobrun.Fetch{Want: n - len(claims)})
 		w.must(err)
@@ -177,7 +177,7 @@ func (w *world) claim(session, q string, n int) []*queue.Claim {
 // register makes a session that sends one heartbeat.
 func (w *world) register(session string) {
 	w.t.Helper()
-	_, err := w.client.Store().Heartbeat(w.ctx, store.Heartbeat{Session: session})
+	_, err := store.Of(w.client).Heartbeat(w.ctx, store.Heartbeat{Session: session})
 	w.must(err)
 }
 
@@ -203,7 +203,7 @@ func (w *world) node(session string) *node {
 	space, rdb := w.space(n.line)
 	blocking, wire := w.space(n.line)
 	n.wires = []redis.UniversalClient{rdb, wire}
-	l, err := lock.New(rdb, lock.Options{Key: space.Store().SweeperKey(), Session: session,
+	l, err := lock.New(rdb, lock.Options{Key: store.Of(space).SweeperKey(), Session: session,
 		Alive: func() bool { return n.Alive() }, Held: func() bool { return n.held() != "" }})
 	w.must(err)
 	n.Sweeper, err = New(Options{Space: space, Poke: blocking, Lock: l, Session: session, Watch: NewWatch(),
@@ -257,7 +257,7 @@ func (n *node) hangUp() {
 func (n *node) beat(ctx context.Context, beats *queue.Client) {
 	for ctx.Err() == nil {
 		sent := time.Now()
-		b, err := beats.Store().Heartbeat(ctx, store.Heartbeat{Session: n.o.Session, All: true})
+		b, err := store.Of(beats).Heartbeat(ctx, store.Heartbeat{Session: n.o.Session, All: true})
 		if err == nil {
 			n.holder.Store(&b.Holder)
 			if b.Lock == "" {

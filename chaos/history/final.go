@@ -9,6 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -74,7 +75,7 @@ func ReadFinal(ctx context.Context, rdb redis.UniversalClient, space *queue.Clie
 			f.Settled = f.Settled && len(held.Places[string(s)]) == 0
 		}
 	}
-	live, condemned, err := sweepstore.Of(space.Store()).Sessions(ctx)
+	live, condemned, err := sweepstore.Of(space).Sessions(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -148,7 +149,7 @@ func (r *reader) read(ctx context.Context) (held QueueFinal, err error) {
 		return held, err
 	}
 	for _, key := range []string{"groups", "turns", "timers", "slots", "unsorted"} {
-		n, err := r.rdb.Exists(ctx, r.space.Store().Key(r.queue, key)).Result()
+		n, err := r.rdb.Exists(ctx, store.Of(r.space).Key(r.queue, key)).Result()
 		if err != nil {
 			return held, err
 		}
@@ -180,7 +181,7 @@ func (r *reader) waitingInFIFO(ctx context.Context, to map[string]string) error 
 		return err
 	}
 	for from := int64(0); ; from += idPage {
-		page, err := r.rdb.LRange(ctx, r.space.Store().Key(r.queue, "fifo"), from, from+idPage-1).Result()
+		page, err := r.rdb.LRange(ctx, store.Of(r.space).Key(r.queue, "fifo"), from, from+idPage-1).Result()
 		if err != nil || len(page) == 0 {
 			return err
 		}
@@ -195,7 +196,7 @@ func (r *reader) waitingInFIFO(ctx context.Context, to map[string]string) error 
 // set returns the sorted members of one of the queue's Redis sets.
 func (r *reader) set(ctx context.Context, what string) ([]string, error) {
 	ids := map[string]bool{}
-	all := r.rdb.SScan(ctx, r.space.Store().Key(r.queue, what), 0, "", idPage).Iterator()
+	all := r.rdb.SScan(ctx, store.Of(r.space).Key(r.queue, what), 0, "", idPage).Iterator()
 	for id := range all.Vals(ctx) {
 		ids[id] = true
 	}
@@ -207,7 +208,7 @@ type scan func(ctx context.Context, key string, cursor uint64, match string, cou
 
 // pairs scans a hash or a sorted set of the queue, and calls do with each pair. A scan may return a pair twice.
 func (r *reader) pairs(ctx context.Context, what string, count int64, by scan, do func(name, value string)) error {
-	all := by(ctx, r.space.Store().Key(r.queue, what), 0, "", count).Iterator()
+	all := by(ctx, store.Of(r.space).Key(r.queue, what), 0, "", count).Iterator()
 	var pair []string
 	for text := range all.Vals(ctx) {
 		pair = append(pair, text)

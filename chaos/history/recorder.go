@@ -14,6 +14,8 @@ import (
 	"github.com/redis/go-redis/v9"
 	"golang.org/x/sys/unix"
 
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -126,7 +128,7 @@ func (c *Recorder) takeSample(ctx context.Context) (s Sample, err error) {
 			s.Totals[name] += n
 		}
 	}
-	nodes, err := c.Space.Nodes(ctx)
+	nodes, err := nodestore.Of(c.Space).Nodes(ctx)
 	if err != nil {
 		return s, err
 	}
@@ -135,10 +137,10 @@ func (c *Recorder) takeSample(ctx context.Context) (s Sample, err error) {
 		if n.Sweeper {
 			s.Sweeper, s.Epoch = n.Session, n.Epoch
 		}
-		if slices.ContainsFunc(n.Breakers, func(b queue.BreakerInfo) bool { return b.Open }) {
+		if slices.ContainsFunc(n.Breakers, func(b nodestore.BreakerInfo) bool { return b.Open }) {
 			s.Pausing = append(s.Pausing, n.Name)
 		}
-		if slices.ContainsFunc(n.Breakers, func(b queue.BreakerInfo) bool { return b.CompletedElsewhere }) {
+		if slices.ContainsFunc(n.Breakers, func(b nodestore.BreakerInfo) bool { return b.CompletedElsewhere }) {
 			s.Blamed = append(s.Blamed, n.Name)
 		}
 		if !n.Since.Before(since[n.Name]) { // of several sessions with this node name, take the newest
@@ -153,7 +155,7 @@ func (c *Recorder) holdings(ctx context.Context, s *Sample) error {
 	pipe := c.Redis.Pipeline()
 	tokens := make([]*redis.StringSliceCmd, len(c.Queues)) // small: at most one token for each worker
 	for i, q := range c.Queues {
-		tokens[i] = pipe.HVals(ctx, c.Space.Store().Key(q, string(queue.Active)))
+		tokens[i] = pipe.HVals(ctx, store.Of(c.Space).Key(q, string(queue.Active)))
 	}
 	info := pipe.InfoMap(ctx, "memory")
 	if _, err := pipe.Exec(ctx); err != nil {

@@ -103,7 +103,7 @@ func (c *collecting) steps() []Step {
 func keepLogs(t *testing.T, space *queue.Client, queues ...string) {
 	t.Helper()
 	for _, q := range queues {
-		if err := space.Store().KeepLog(t.Context(), q, true); err != nil {
+		if err := store.Of(space).KeepLog(t.Context(), q, true); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -124,7 +124,7 @@ func enqueue(t *testing.T, space *queue.Client, q string, n int) (ids []string) 
 // claim lets a session take jobs of a queue.
 func claim(t *testing.T, space *queue.Client, session, q string, n int) {
 	t.Helper()
-	s, err := jobrun.NewSession(space.Store(), session)
+	s, err := jobrun.NewSession(store.Of(space), session)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -228,7 +228,7 @@ func TestARedisThatLostAllIsNoticedAndLogsAgain(t *testing.T) {
 		return len(steps) == 4 && steps[3].Back && steps[3].Index == 0
 	})
 	rdb := s.Client(t)
-	redistest.Eventually(t, "the switch", func() bool { return rdb.HGet(t.Context(), space.Store().Key("mail", "meta"), "log").Val() == "1" })
+	redistest.Eventually(t, "the switch", func() bool { return rdb.HGet(t.Context(), store.Of(space).Key("mail", "meta"), "log").Val() == "1" })
 	enqueue(t, space, "mail", 2)
 	if err := c.stop(); err != nil {
 		t.Fatal(err)
@@ -527,15 +527,15 @@ func TestWhatMustNotBeIsReadAsItIs(t *testing.T) {
 	t.Parallel()
 	prefix := redistest.Prefix(t)
 	rdb, space := connect(t, redistest.Shared(t).URL(), prefix)
-	ctx, key := t.Context(), func(what string) string { return space.Store().Key("mail", what) }
+	ctx, key := t.Context(), func(what string) string { return store.Of(space).Key("mail", what) }
 	rdb.ZAdd(ctx, key("completed"), redis.Z{Score: 1, Member: "nobody"})
 	rdb.ZAdd(ctx, key("dead"), redis.Z{Score: 1, Member: "twice"})
 	rdb.ZAdd(ctx, key("cancelled"), redis.Z{Score: 1, Member: "twice"})
 	rdb.HSet(ctx, key("jobs"), "homeless", "1 k 3 5 7\npay\nload", "cut", "1 k 3 5 7 c\n", "broken", "no newline")
 	rdb.HSet(ctx, key("tries"), "twice", "1 0 0 1\n1 1 n1 failed \"x\"")
 	rdb.SAdd(ctx, key("cancels"), "b", "a")
-	rdb.ZAdd(ctx, space.Store().Key(ClusterLog, "sessions"), redis.Z{Score: 1, Member: "n1-x"})
-	rdb.ZAdd(ctx, space.Store().Key(ClusterLog, "condemned"), redis.Z{Score: 1, Member: "n2-x"})
+	rdb.ZAdd(ctx, store.Of(space).Key(ClusterLog, "sessions"), redis.Z{Score: 1, Member: "n1-x"})
+	rdb.ZAdd(ctx, store.Of(space).Key(ClusterLog, "condemned"), redis.Z{Score: 1, Member: "n2-x"})
 	f, err := ReadFinal(ctx, rdb, space, []string{"mail"})
 	if err != nil {
 		t.Fatal(err)
@@ -568,7 +568,7 @@ func TestAPlaceOfAnotherTypeIsAnError(t *testing.T) {
 	rdb, space := connect(t, redistest.Shared(t).URL(), prefix)
 	for _, what := range []string{"dead", "tries", "cancels", "jobs", "active"} {
 		q := "of-" + what
-		rdb.Set(t.Context(), space.Store().Key(q, what), "x", 0)
+		rdb.Set(t.Context(), store.Of(space).Key(q, what), "x", 0)
 		if _, err := ReadFinal(t.Context(), rdb, space, []string{q}); err == nil {
 			t.Errorf("%s is a string, and nobody noticed", what)
 		}

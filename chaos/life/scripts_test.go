@@ -26,7 +26,7 @@ type driver struct {
 	rdb      *redis.Client
 	space    *queue.Client
 	sessions []*jobrun.Session
-	claims   map[string][]*queue.Claim // by session, also of jobs that it has lost
+	claims   map[string][]*jobrun.Claim // by session, also of jobs that it has lost
 	ids      []string
 	epoch    int64
 	n        int
@@ -41,17 +41,17 @@ func (d *driver) must(err error) {
 
 func (d *driver) join(i int) {
 	d.n++
-	s, err := jobrun.NewSession(d.space.Store(), fmt.Sprintf("n%d-%d", i, d.n))
+	s, err := jobrun.NewSession(store.Of(d.space), fmt.Sprintf("n%d-%d", i, d.n))
 	d.must(err)
-	_, err = d.space.Store().Heartbeat(d.t.Context(), store.Heartbeat{Session: s.ID()})
+	_, err = store.Of(d.space).Heartbeat(d.t.Context(), store.Heartbeat{Session: s.ID()})
 	d.must(err)
 	d.sessions[i] = s
 }
 
 func (d *driver) raise() {
 	lock := "0123456789012345678901" + d.sessions[0].ID()
-	d.must(d.rdb.Set(d.t.Context(), d.space.Store().Key("cluster", "sweeper"), lock, 0).Err())
-	epoch, err := sweepstore.Of(d.space.Store()).NewEpoch(d.t.Context(), lock, 0)
+	d.must(d.rdb.Set(d.t.Context(), store.Of(d.space).Key("cluster", "sweeper"), lock, 0).Err())
+	epoch, err := sweepstore.Of(d.space).NewEpoch(d.t.Context(), lock, 0)
 	d.must(err)
 	d.epoch = epoch
 }
@@ -77,9 +77,9 @@ func (d *driver) act() {
 	case 3, 4, 5, 6, 7:
 		d.exchange(i)
 	case 8:
-		_, err := sweepstore.Of(d.space.Store()).Promote(ctx, "q", d.epoch)
+		_, err := sweepstore.Of(d.space).Promote(ctx, "q", d.epoch)
 		d.must(err)
-		_, err = sweepstore.Of(d.space.Store()).Trim(ctx, "q", d.epoch, sweepstore.TrimCursor{})
+		_, err = sweepstore.Of(d.space).Trim(ctx, "q", d.epoch, sweepstore.TrimCursor{})
 		d.must(err)
 	case 9:
 		d.die(i)
@@ -154,7 +154,7 @@ func (d *driver) exchange(i int) {
 	}
 }
 
-func (d *driver) end(c *queue.Claim) *jobrun.Result {
+func (d *driver) end(c *jobrun.Claim) *jobrun.Result {
 	switch d.rand.IntN(8) {
 	case 0, 1:
 		return c.Settle("n", errors.New("failed"))
@@ -176,22 +176,22 @@ func (d *driver) die(i int) {
 	if d.rand.IntN(3) == 0 {
 		_, err := s.Fetch(ctx, "q", jobrun.Fetch{Bye: true})
 		d.must(err)
-		_, err = d.space.Store().Heartbeat(ctx, store.Heartbeat{Session: s.ID(), Bye: true})
+		_, err = store.Of(d.space).Heartbeat(ctx, store.Heartbeat{Session: s.ID(), Bye: true})
 		d.must(err)
 	} else {
-		beat, _, err := d.space.Store().LastBeat(ctx, s.ID())
+		beat, _, err := store.Of(d.space).LastBeat(ctx, s.ID())
 		d.must(err)
-		_, err = d.space.Store().MarkDead(ctx, s.ID(), beat)
+		_, err = store.Of(d.space).MarkDead(ctx, s.ID(), beat)
 		d.must(err)
 	}
 	d.raise()
 	var held []string
-	for id, err := range sweepstore.Of(d.space.Store()).HeldBy(ctx, "q", s.ID()) {
+	for id, err := range sweepstore.Of(d.space).HeldBy(ctx, "q", s.ID()) {
 		d.must(err)
 		held = append(held, id)
 	}
 	for _, ids := range [][]string{nil, held} {
-		_, err := sweepstore.Of(d.space.Store()).Reclaim(ctx, "q", d.epoch, s.ID(), "n", ids)
+		_, err := sweepstore.Of(d.space).Reclaim(ctx, "q", d.epoch, s.ID(), "n", ids)
 		d.must(err)
 	}
 	d.exchange(i) // what it still thinks to have is settled late
@@ -210,9 +210,9 @@ func TestWhatTheScriptsDoIsALife(t *testing.T) {
 			}
 			t.Cleanup(func() { _ = space.Close() })
 			d := &driver{t: t, rand: rand.New(rand.NewPCG(seed, 2)), rdb: rdb, space: space,
-				sessions: make([]*jobrun.Session, 3), claims: map[string][]*queue.Claim{}}
+				sessions: make([]*jobrun.Session, 3), claims: map[string][]*jobrun.Claim{}}
 			for _, q := range []string{"q", Cluster} {
-				d.must(space.Store().KeepLog(t.Context(), q, true))
+				d.must(store.Of(space).KeepLog(t.Context(), q, true))
 			}
 			for i := range d.sessions {
 				d.join(i)
@@ -273,7 +273,7 @@ func (d *driver) judge() {
 
 // log reads a whole log as a history has it.
 func (d *driver) log(name string) (steps []history.Step) {
-	entries, err := d.space.Store().ReadLog(d.t.Context(), name, 0, 100_000)
+	entries, err := store.Of(d.space).ReadLog(d.t.Context(), name, 0, 100_000)
 	d.must(err)
 	for _, e := range entries {
 		s := history.Step{Queue: name, Index: e.Index, US: e.At.UnixMicro(), Script: e.Script, Who: e.Who, Turn: e.Turn, Epoch: e.Epoch}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -103,7 +104,7 @@ func Produce(ctx context.Context, o Options) error {
 		Options: o, name: name, jobs: jobs, calls: calls, total: len(plan), replicas: run.Settings.Work.WaitReplicas,
 		begin: cmp.Or(run.Begin, history.Now()), ids: map[int]string{}, tries: map[int]int{}, done: map[int]bool{},
 	}
-	p.InFlight, p.Prefix = cmp.Or(o.InFlight, run.Settings.Work.InFlight, 32), jobs.Store().Prefix()
+	p.InFlight, p.Prefix = cmp.Or(o.InFlight, run.Settings.Work.InFlight, 32), store.Of(jobs).Prefix()
 	if err := p.resume(plan); err != nil {
 		return err
 	}

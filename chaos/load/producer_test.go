@@ -14,6 +14,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/history"
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -344,7 +345,7 @@ func TestAnOperatorLetsEverythingGoInTheEnd(t *testing.T) {
 	dir, prefix, address := folder(t, 1, s), redistest.Prefix(t), redistest.Shared(t).URL()
 	c := space(t, address, prefix)
 	for _, q := range s.Queues {
-		if err := c.Store().Register(t.Context(), q); err != nil {
+		if err := store.Of(c).Register(t.Context(), q); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kelpiehq/kelpie/queue"
+	"github.com/kelpiehq/kelpie/internal/store"
 )
 
 // fakeServer puts a program into a folder that only knows its version.
@@ -107,7 +107,7 @@ func TestVersions(t *testing.T) {
 			t.Errorf("Check of version %s against %s = %v", version, Recommended, err)
 		}
 	}
-	if Recommended.String() != queue.MinVersion {
-		t.Errorf("%s is recommended here, %s in package queue", Recommended, queue.MinVersion)
+	if Recommended.String() != store.MinVersion {
+		t.Errorf("%s is recommended here, %s in package queue", Recommended, store.MinVersion)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/kelpiehq/kelpie/chaos/process"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -27,7 +28,7 @@ func program(t *testing.T) string {
 	case os.Getenv("KELPIE_TEST_BACKEND") == "container":
 		t.Skip("this machine has Redis in containers only")
 	default:
-		t.Fatalf("no redis-server or valkey-server %s or later on the PATH: run \"make test\", which installs one", queue.MinVersion)
+		t.Fatalf("no redis-server or valkey-server %s or later on the PATH: run \"make test\", which installs one", store.MinVersion)
 	}
 	return found
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/history"
 	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -162,7 +163,7 @@ func (t *troubles) look(ctx context.Context) {
 			t.result.Ended++
 		})
 	}
-	nodes, _ := t.Space.Nodes(ctx)
+	nodes, _ := nodestore.Of(t.Space).Nodes(ctx)
 	for _, n := range nodes {
 		for _, b := range n.Breakers {
 			switch {

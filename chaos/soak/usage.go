@@ -15,6 +15,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 	"github.com/kelpiehq/kelpie/internal/lab/machines"
+	"github.com/kelpiehq/kelpie/internal/store"
 )
 
 // To find a leak, the judge needs to know how much Redis and a node hold over time. Every 10 s the soak reads the
@@ -100,7 +101,7 @@ func (s *Soak) readRedis(ctx context.Context, u history.Usage) error {
 	var keys []string
 	scan := s.Redis.Scan(ctx, 0, s.Prefix+"*", 1000).Iterator()
 	for key := range scan.Vals(ctx) {
-		if !strings.HasSuffix(key, ":log") && !slices.ContainsFunc(s.Judged, func(q string) bool { return strings.HasPrefix(key, s.Space.Store().Key(q, "")) }) {
+		if !strings.HasSuffix(key, ":log") && !slices.ContainsFunc(s.Judged, func(q string) bool { return strings.HasPrefix(key, store.Of(s.Space).Key(q, "")) }) {
 			keys = append(keys, key)
 		}
 	}

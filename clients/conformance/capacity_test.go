@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/testkit"
+	"github.com/kelpiehq/kelpie/queue"
 )
 
 // refusesWhenFull fills a new queue. It reports false if the machine was too slow for a client that
@@ -12,7 +13,7 @@ import (
 func (s *site) refusesWhenFull(retry time.Duration) bool {
 	s.queue = newName("queue")
 	s.enqueue("echo", nil)
-	s.check(s.cluster.client.LimitCapacity(s.Context(), s.queue, 2))
+	s.check(s.cluster.client.SetLimits(s.Context(), s.queue, queue.Limits{Capacity: new(2)}))
 	c := s.client(object{"retry_ms": retry.Milliseconds(), "api": s.refusingURL() + "," + s.proxy.urls[0]}) // a dead node must not hide the reason
 	many := c.try("enqueue_many", object{"jobs": []object{anyJob, anyJob}})
 	from := time.Now()
@@ -30,7 +31,10 @@ func TestRow22AFullQueueRefusesJobs(t *testing.T) {
 		}
 		s.wantEnqueued(2)
 
-		s.proxy.breakNext(1, func(x *exchange) { x.pass(); s.check(s.cluster.client.LimitCapacity(s.Context(), s.queue, 3)) })
+		s.proxy.breakNext(1, func(x *exchange) {
+			x.pass()
+			s.check(s.cluster.client.SetLimits(s.Context(), s.queue, queue.Limits{Capacity: new(3)}))
+		})
 		s.job(s.client(nil).enqueue(anyJob))
 		s.wantEnqueued(3)
 	})

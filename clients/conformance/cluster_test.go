@@ -19,6 +19,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/process"
 	"github.com/kelpiehq/kelpie/chaos/redisserver"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -66,7 +67,7 @@ func ownCluster(t *testing.T) *cluster {
 		}
 	})
 	c := startCluster(t, group)
-	t.Cleanup(func() { check(t, errors.Join(c.client.Close(), c.client.Store().Redis.Close(), c.redis.Close())) })
+	t.Cleanup(func() { check(t, errors.Join(c.client.Close(), store.Of(c.client).Redis.Close(), c.redis.Close())) })
 	return c
 }
 

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -36,9 +38,9 @@ func TestALongJobOutlivesItsNode(t *testing.T) {
 		killed := s.leasedAt(first)
 		s.cluster.kill(killed)
 		s.eventually("the death of the node", func() bool {
-			lost, err := s.cluster.client.LostNodes(s.Context())
+			lost, err := nodestore.Of(s.cluster.client).LostNodes(s.Context())
 			s.check(err)
-			return slices.ContainsFunc(lost, func(n queue.LostNode) bool { return n.Name == nodeName(killed) })
+			return slices.ContainsFunc(lost, func(n nodestore.LostNode) bool { return n.Name == nodeName(killed) })
 		})
 		s.cluster.start(s.T, killed)
 
@@ -128,8 +130,8 @@ func TestTenThousandJobsSurviveFaults(t *testing.T) {
 	t.Parallel()
 	all := installed()
 	c := &crowd{site: newSite(t, ownCluster(t), all[0])}
-	c.check(c.cluster.client.Store().Register(c.Context(), c.queue))
-	c.check(c.cluster.client.Store().KeepLog(c.Context(), c.queue, true))
+	c.check(store.Of(c.cluster.client).Register(c.Context(), c.queue))
+	c.check(store.Of(c.cluster.client).KeepLog(c.Context(), c.queue, true))
 	for _, l := range all {
 		c.clients = append(c.clients, c.in(l).client(object{"request_ms": nil}))
 		c.workers = append(c.workers, c.in(l).defaultWorker(crowdSlots))
@@ -200,7 +202,7 @@ func (c *crowd) judge() {
 
 // completions reads from the log of the queue under which fences each job was completed.
 func (c *crowd) completions() map[string][]int64 {
-	log, err := c.cluster.client.Store().ReadLog(c.Context(), c.queue, 0, 1<<20)
+	log, err := store.Of(c.cluster.client).ReadLog(c.Context(), c.queue, 0, 1<<20)
 	c.check(err)
 	fences := map[string][]int64{}
 	for _, entry := range log {

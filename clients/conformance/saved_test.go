@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -192,7 +193,7 @@ func TestRow30AJobMovesAtASaveWhenItsNodeDrains(t *testing.T) {
 		id := s.enqueue("script", savingOn())
 		w.await("call", id)
 		drained := s.job(id).Holder
-		s.check(s.cluster.client.DrainNodes(s.Context(), drained))
+		s.check(nodestore.Of(s.cluster.client).DrainNodes(s.Context(), drained))
 		s.eventually("another node has the job", func() bool {
 			r := s.job(id)
 			return r.State == queue.Active && r.Holder != drained

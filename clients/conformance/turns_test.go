@@ -170,7 +170,7 @@ func TestRow48TurnsKeepOrderAndRateAndSurviveAStop(t *testing.T) {
 			requests = append(requests, s.request("rows", object{"n": n, "do": "fail-once"}, options))
 		}
 		ids, service := s.store(requests), newRowService(s, rowSlots)
-		s.check(s.cluster.client.LimitRate(s.Context(), s.queue, queue.Rate{Jobs: perSecond, Per: time.Second, Burst: burst}))
+		s.check(s.cluster.client.SetLimits(s.Context(), s.queue, queue.Limits{Rate: &queue.Rate{Jobs: perSecond, Per: time.Second, Burst: burst}}))
 		began := time.Now()
 		stop := s.rowWorker(service, 1)
 		s.eventually("a record says that its job waits for a turn", func() bool {

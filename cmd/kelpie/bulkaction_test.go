@@ -16,6 +16,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -56,7 +57,7 @@ func newGraveyard(t *testing.T, n int) *graveyard {
 // bury fails all waiting jobs for good, as a node does.
 func (g *graveyard) bury() {
 	g.t.Helper()
-	s, err := jobrun.NewSession(g.c.Store(), "n1-test")
+	s, err := jobrun.NewSession(store.Of(g.c), "n1-test")
 	if err != nil {
 		g.t.Fatal(err)
 	}

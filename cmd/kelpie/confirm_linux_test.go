@@ -161,14 +161,14 @@ func newMailQueue(t *testing.T, server *redistest.Server) *mailQueue {
 	prefix := redistest.Prefix(t)
 	c := testkit.Must(queue.New(server.Client(t), queue.Options{Prefix: prefix}))
 	t.Cleanup(func() { _ = c.Close() })
-	return &mailQueue{graveyard{t: t, c: c, space: []string{"--redis", server.URL(), "--prefix", prefix}}, testkit.Must(jobrun.NewSession(c.Store(), "n1-test"))}
+	return &mailQueue{graveyard{t: t, c: c, space: []string{"--redis", server.URL(), "--prefix", prefix}}, testkit.Must(jobrun.NewSession(store.Of(c), "n1-test"))}
 }
 
 // add returns the ids of n new jobs in a state. Their times are later than all before the call.
 func (s *mailQueue) add(state queue.State, n, priority int) (ids []string) {
 	ctx := s.t.Context()
-	before := testkit.Must(s.c.Store().Now(ctx))
-	testkit.Eventually(s.t, "the clock of Redis advances", func() bool { return testkit.Must(s.c.Store().Now(ctx)).Sub(before) > time.Millisecond })
+	before := testkit.Must(store.Of(s.c).Now(ctx))
+	testkit.Eventually(s.t, "the clock of Redis advances", func() bool { return testkit.Must(store.Of(s.c).Now(ctx)).Sub(before) > time.Millisecond })
 	job := queue.Request{Kind: "mail", JobOptions: queue.JobOptions{Queue: "mail", Priority: &priority, Retention: time.Hour}}
 	if state == queue.Delayed {
 		job.Delay = time.Duration(10-priority) * time.Hour
@@ -196,7 +196,7 @@ func (s *mailQueue) add(state queue.State, n, priority int) (ids []string) {
 
 // changed returns how many of the jobs have left a state, or were told to stop.
 func (s *mailQueue) changed(ids []string, state queue.State) (n int) {
-	space := s.c.Store()
+	space := store.Of(s.c)
 	told := testkit.Must(space.Redis.SMembers(s.t.Context(), space.Keys.Of("mail", "cancels")).Result())
 	for i, place := range testkit.Must(space.Places(s.t.Context(), "mail", ids)) {
 		if place.State != state || slices.Contains(told, ids[i]) {
@@ -208,7 +208,7 @@ func (s *mailQueue) changed(ids []string, state queue.State) (n int) {
 
 // audited returns the number of jobs in the audit log.
 func (s *mailQueue) audited() (n int) {
-	for _, a := range testkit.Must(s.c.Store().AuditLog(s.t.Context(), store.MaxAuditEntries)) {
+	for _, a := range testkit.Must(store.Of(s.c).AuditLog(s.t.Context(), store.MaxAuditEntries)) {
 		n += a.Count
 	}
 	return n

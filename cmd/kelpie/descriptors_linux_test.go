@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -100,7 +101,7 @@ func TestMoreWorkersThanFileDescriptorsCostNoAttempt(t *testing.T) {
 	testkit.Check(t, rdb.ClientKillByFilter(t.Context(), "TYPE", "normal").Err())
 	killedAt := testkit.Must(rdb.Time(t.Context()).Result())
 	testkit.Eventually(t, "a heartbeat arrives over a new connection", func() bool {
-		nodes, _ := client.Nodes(t.Context())
+		nodes, _ := nodestore.Of(client).Nodes(t.Context())
 		return len(nodes) == 1 && nodes[0].Heartbeat.After(killedAt)
 	})
 	if open := testkit.Must(os.ReadDir(fmt.Sprintf("/proc/%d/fd", n.cmd.Process.Pid))); len(open) > 1024-64 {

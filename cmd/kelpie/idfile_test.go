@@ -17,6 +17,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -52,7 +53,7 @@ func (f idFiles) enqueue(n int, payload []byte, queues ...string) (ids []string)
 
 // kill makes the waiting jobs of some queues dead.
 func (f idFiles) kill(queues ...string) {
-	session := testkit.Must(jobrun.NewSession(f.jobs.Store(), "n-1"))
+	session := testkit.Must(jobrun.NewSession(store.Of(f.jobs), "n-1"))
 	for _, q := range queues {
 		var results []*jobrun.Result
 		for _, c := range testkit.Must(session.Fetch(f.t.Context(), q, jobrun.Fetch{Want: jobrun.MaxSettle})).Claims {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redisserver"
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/queue"
@@ -65,17 +66,17 @@ func killMoves(t *testing.T, url string) {
 			})
 		}
 		left := int64(perRound - 100 - random.IntN(300))
-		for len(moved) == 0 && c.Store().Redis.ZCard(ctx, c.Store().Key(old, "delayed")).Val() > left {
+		for len(moved) == 0 && store.Of(c).Redis.ZCard(ctx, store.Of(c).Key(old, "delayed")).Val() > left {
 		}
 		for range random.IntN(4) {
-			c.Store().Redis.Ping(ctx)
+			store.Of(c).Redis.Ping(ctx)
 		}
 		_ = move.Process.Kill() // it may have ended
 		<-moved
-		hits += len(testkit.Must(c.Store().Transfers(ctx, old)))
+		hits += len(testkit.Must(store.Of(c).Transfers(ctx, old)))
 		second.Wait()
 	}
-	testkit.Within(t, 2*time.Minute, "the sweeper finishes the moves", func() bool { return len(testkit.Must(c.Store().AllTransfers(ctx))) == 0 })
+	testkit.Within(t, 2*time.Minute, "the sweeper finishes the moves", func() bool { return len(testkit.Must(store.Of(c).AllTransfers(ctx))) == 0 })
 	t.Logf("%d of %d kills have left jobs between the queues", hits, rounds)
 	if hits == 0 {
 		t.Error("no kill has interrupted a move")

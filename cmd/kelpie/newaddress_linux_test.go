@@ -12,6 +12,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -90,8 +91,8 @@ func TestNodesGossipAtTheNewAddressOfTheirMachine(t *testing.T) {
 	awaitAllAt := func(ip string) {
 		t.Helper()
 		testkit.Within(t, 90*time.Second, "all nodes see each other, and the machine's nodes are at "+ip, func() bool {
-			nodes, _ := client.Nodes(t.Context())
-			return len(nodes) == len(movers)+1 && !slices.ContainsFunc(nodes, func(n queue.NodeInfo) bool {
+			nodes, _ := nodestore.Of(client).Nodes(t.Context())
+			return len(nodes) == len(movers)+1 && !slices.ContainsFunc(nodes, func(n nodestore.NodeInfo) bool {
 				isElsewhere := n.Name != "peer" && !strings.HasPrefix(n.Gossip, ip+":")
 				return isElsewhere || len(n.Members) != len(nodes)
 			})

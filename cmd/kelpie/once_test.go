@@ -16,6 +16,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/databases"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/queue"
@@ -49,8 +50,8 @@ func TestAKindWithOneAttemptRunsOnceFromEveryProducer(t *testing.T) {
 	running.Go(func() { _ = n.Run(ctx) }) // the jobs show whether it has run
 	defer running.Wait()
 	defer stop()
-	var nodes []queue.NodeInfo
-	testkit.Eventually(t, "the node has an address", func() bool { nodes, _ = jobs.Nodes(ctx); return len(nodes) == 1 && nodes[0].HTTP != "" })
+	var nodes []nodestore.NodeInfo
+	testkit.Eventually(t, "the node has an address", func() bool { nodes, _ = nodestore.Of(jobs).Nodes(ctx); return len(nodes) == 1 && nodes[0].HTTP != "" })
 
 	kelpie("", "enqueue -k charge")
 	kelpie("", "schedules set yearly --cron @yearly -k charge")

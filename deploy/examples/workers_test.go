@@ -22,6 +22,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/process"
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/queue"
@@ -71,7 +72,7 @@ func startNode(t *testing.T, addHandlers func(*node.Node)) *site {
 	s.must(err)
 	t.Cleanup(func() { s.must(s.jobs.Close()) })
 	redistest.Eventually(t, "the node registers", func() bool {
-		nodes, _ := s.jobs.Nodes(ctx)
+		nodes, _ := nodestore.Of(s.jobs).Nodes(ctx)
 		for _, info := range nodes {
 			s.url = "http://" + info.HTTP
 		}

@@ -11,7 +11,7 @@ import (
 type OutboxReport struct {
 	At   time.Time       `json:"at"` // by Redis's clock
 	Host string          `json:"host"`
-	Info json.RawMessage `json:"info"` // a queue.OutboxInfo
+	Info json.RawMessage `json:"info"` // a nodestore.OutboxInfo
 }
 
 // ReportOutbox replaces the report of an outbox.

@@ -20,6 +20,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -116,7 +117,7 @@ func run(t testing.TB, h *Handler, payload string) error {
 
 // verb is what becomes of a job with attempts left.
 func verb(err error) jobdata.Outcome {
-	return (&queue.Claim{Info: queue.Info{Attempt: 1, MaxAttempts: 3}}).Settle("n1", err).Verb
+	return (&jobrun.Claim{Info: queue.Info{Attempt: 1, MaxAttempts: 3}}).Settle("n1", err).Verb
 }
 
 var eventually = testkit.Eventually

@@ -6,6 +6,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/features/flows"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -53,7 +54,7 @@ func TestACancelledJobThatStillRunsIsStopping(t *testing.T) {
 	t.Parallel()
 	c := newSite(t).start("n1")
 	id := c.addJobs(1, "hold", "", queue.JobOptions{Queue: "slow"})[0]
-	must(must(jobrun.NewSession(c.jobs.Store(), "deaf-1")).Fetch(t.Context(), "slow", jobrun.Fetch{Want: 1})) // it never reports the job
+	must(must(jobrun.NewSession(store.Of(c.jobs), "deaf-1")).Fetch(t.Context(), "slow", jobrun.Fetch{Want: 1})) // it never reports the job
 	job := "/queues/slow/jobs/" + id
 	c.until(job, "If it fails", "/jobs/cancel").without("stopping")
 	c.post("/jobs/cancel", "job", "slow/"+id).confirm().want(200)

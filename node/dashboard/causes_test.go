@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -37,7 +38,7 @@ func TestTheDeadPageCountsWhatItsFilterSelects(t *testing.T) {
 	old := c.addJobs(3, "fail", "disk 7 is full", queue.JobOptions{})
 	c.awaitJobs("default", queue.Dead, 3)
 	for _, id := range old {
-		check(t, c.jobs.Store().Redis.ZIncrBy(t.Context(), c.jobs.Store().Keys.Of("default", "dead"), -3600_000, id).Err())
+		check(t, store.Of(c.jobs).Redis.ZIncrBy(t.Context(), store.Of(c.jobs).Keys.Of("default", "dead"), -3600_000, id).Err())
 	}
 	c.addJobs(2, "fail", "disk 8 is full", queue.JobOptions{})
 	c.until("/dead", "5 dead jobs, 1 cause")

@@ -17,6 +17,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/ops/stuck"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -103,7 +104,7 @@ const failing flows.State = "failing"
 
 // listFlows reads one page of flows, state by state. before is the position at which the first state continues.
 func listFlows(ctx context.Context, c *queue.Client, states []flows.State, before int64) (l flowList, _ error) {
-	totals, err := flows.Survey(ctx, c.Store())
+	totals, err := flows.Survey(ctx, store.Of(c))
 	if err != nil {
 		return l, err
 	}

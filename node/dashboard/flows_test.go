@@ -15,6 +15,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/features/flows"
 	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -124,7 +125,7 @@ func TestTheDeadJobOfACancelledFlowIsNotRetried(t *testing.T) {
 	t.Parallel()
 	c := newSite(t).start("n1")
 	const id = jobdata.FlowJobPrefix + "u:0:0"
-	s := c.jobs.Store()
+	s := store.Of(c.jobs)
 	// Only what a retry reads of a cancelled flow, so that no sweeper removes the job first.
 	check(t, s.Redis.HSet(t.Context(), s.Keys.Flow("u", "record"), "id", "order", "state", "running", "cancel", "token").Err())
 	must(c.jobs.Enqueue(t.Context(), queue.Request{Kind: "fail", Payload: []byte("no"), JobOptions: queue.JobOptions{ID: id}}))
@@ -210,7 +211,7 @@ func TestTheGaugeOfStuckJobs(t *testing.T) {
 	c := newSite(t).start("n1")
 	c.until("/metrics", `kelpie_queue_stuck_seconds{queue="default"} 0`)
 	check(t, c.jobs.Pause(t.Context(), "default"))
-	id, s := c.putInGroup("echo", "", ""), c.jobs.Store()
+	id, s := c.putInGroup("echo", "", ""), store.Of(c.jobs)
 	check(t, s.Redis.HSet(t.Context(), s.Key("default", "jobs"), id, "1 echo 3 5 1000\n").Err())
 	check(t, s.Redis.HSet(t.Context(), s.Key("default", "meta"), "paused", "1000 ada").Err())
 	redistest.Eventually(t, "a stuck job in the metrics", func() bool {

@@ -55,12 +55,12 @@ func (r *request) groups(q *overview.Queue) groupsView {
 	part := r.value("q")
 	key := q.Name + " " + part
 	found, err := readSoon(r, "group search "+key, func(ctx context.Context, c *queue.Client) (store.GroupSearch, error) {
-		return c.Store().SearchGroups(ctx, q.Name, part, groupsShown)
+		return store.Of(c).SearchGroups(ctx, q.Name, part, groupsShown)
 	})
 	var v groupsView
 	if err == nil {
 		v, err = readSoon(r, "groups "+key, func(ctx context.Context, c *queue.Client) (groupsView, error) {
-			return readGroups(ctx, c.Store(), q.QueueInfo, part, found)
+			return readGroups(ctx, store.Of(c), q.QueueInfo, part, found)
 		})
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
@@ -122,7 +122,7 @@ func (r *request) findGroups(text string) ([]searchResult, error) {
 	var found, missed []searchResult
 	for _, q := range queues {
 		search := func(part string) string { return link(queueURL(q.Name), "q", part) + "#groups" }
-		groups, more, err := r.client.Store().LargestGroups(ctx, q.Name, text, groupsFound)
+		groups, more, err := store.Of(r.client).LargestGroups(ctx, q.Name, text, groupsFound)
 		if err != nil {
 			missed = append(missed, searchResult{"Groups", "Groups of " + q.Name, "not searched yet; the page of the queue searches them", search(text)})
 			continue

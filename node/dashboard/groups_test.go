@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -79,7 +80,7 @@ func TestTheListOfManyGroupsIsShortAndFindsEach(t *testing.T) {
 	for _, r := range c.jobs.EnqueueMany(ctx, append(requests, requests[777], requests[777], requests[1099])) {
 		check(t, r.Err)
 	}
-	for session := must(jobrun.NewSession(c.jobs.Store(), "n1-a")); must(c.jobs.Store().Unsorted(ctx, "default")) > 0; {
+	for session := must(jobrun.NewSession(store.Of(c.jobs), "n1-a")); must(store.Of(c.jobs).Unsorted(ctx, "default")) > 0; {
 		must(session.Fetch(ctx, "default", jobrun.Fetch{}))
 	}
 	p := c.until("/queues/default", "50 of over 1,000 groups.", "g0777 ready 3", "g1099 ready 2")
@@ -97,7 +98,7 @@ func TestTheListOfManyGroupsIsShortAndFindsEach(t *testing.T) {
 	c.until("/queues/default?q="+last, row)
 	c.until("/queues/default?q=g9999", "No group matches.")
 	check(t, c.jobs.Groups("default").Pause(ctx, "without-jobs"))
-	check(t, c.jobs.Store().Redis.HDel(ctx, c.jobs.Store().Key("default", "meta"), "check").Err()) // the next fetch counts the paused groups
-	must(must(jobrun.NewSession(c.jobs.Store(), "n1-b")).Fetch(ctx, "default", jobrun.Fetch{}))
+	check(t, store.Of(c.jobs).Redis.HDel(ctx, store.Of(c.jobs).Key("default", "meta"), "check").Err()) // the next fetch counts the paused groups
+	must(must(jobrun.NewSession(store.Of(c.jobs), "n1-b")).Fetch(ctx, "default", jobrun.Fetch{}))
 	c.until("/queues/default", "without-jobs paused since", "51 of over 1,000 groups.")
 }

@@ -16,6 +16,9 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/stuck"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
+	"github.com/kelpiehq/kelpie/internal/rules/errorcause"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -37,7 +40,7 @@ type jobView struct {
 	Stopping        bool   // it is active, and was cancelled
 	HeldBack        string
 	Wait            stuck.Wait
-	nodes           []queue.NodeInfo
+	nodes           []nodestore.NodeInfo
 	starts          map[int64]time.Time // the starts of the failed attempts, by their ends in ms
 	retries         []bool              // see jobdata.AttemptHistory.Retries
 	Input, Output   content
@@ -74,7 +77,7 @@ func jobPage(r *request) error {
 			v.Wait, v.HeldBack = why.Wait, why.HeldBack
 		}
 		if err == nil {
-			v.Stopping, err = view.IsStopping(ctx, c.Store(), j)
+			v.Stopping, err = view.IsStopping(ctx, store.Of(c), j)
 		}
 		if err == nil {
 			v.readPast(ctx, c)
@@ -120,7 +123,9 @@ func jobPage(r *request) error {
 // readPast adds what Redis stores about the job's past attempts outside its record. It ignores errors, which only
 // make the page less exact.
 func (v *jobView) readPast(ctx context.Context, c *queue.Client) {
-	read := func(key string) string { return c.Store().Redis.HGet(ctx, c.Store().Keys.Of(v.Queue, key), v.ID).Val() }
+	read := func(key string) string {
+		return store.Of(c).Redis.HGet(ctx, store.Of(c).Keys.Of(v.Queue, key), v.ID).Val()
+	}
 	if len(v.Errors) > 0 {
 		history := jobdata.ParseHistory(read("tries"))
 		v.starts, v.retries = history.Starts(), history.Retries()
@@ -214,7 +219,7 @@ type failureRow struct {
 // the page.
 func (v *jobView) Failures() (rows []failureRow) {
 	for i, f := range v.Errors {
-		row := failureRow{Failure: f, Line: view.AfterReason(f.Reason, queue.ErrorLine(f.Error))}
+		row := failureRow{Failure: f, Line: view.AfterReason(f.Reason, errorcause.Line(f.Error))}
 		row.Folded = strings.Contains(strings.TrimSpace(f.Error), "\n") && (i > 0 || v.LastError() == nil)
 		if slices.ContainsFunc(v.Errors[:i], func(later queue.Failure) bool { return later.Error == f.Error }) {
 			row.Folded = false

@@ -167,7 +167,7 @@ func (r *request) selectedIDs(f selection) (ids map[string][]string, skipped []s
 	if !r.selectsAll() {
 		for _, job := range r.Form["job"] {
 			name, id, _ := strings.Cut(job, "/")
-			if err := cmp.Or(r.mayUse(name), queue.CheckID(id)); err != nil {
+			if err := cmp.Or(r.mayUse(name), jobdata.CheckID(id)); err != nil {
 				return nil, nil, err
 			}
 			ids[name] = append(ids[name], id)
@@ -179,7 +179,7 @@ func (r *request) selectedIDs(f selection) (ids map[string][]string, skipped []s
 	}
 	names, err := r.client.QueueNames(r.ctx)
 	names = where(names, func(name string) bool { return r.caller.MayUse(name) && cmp.Or(f.queue, name) == name })
-	up, away := r.client.Store().Reachable(r.ctx, names)
+	up, away := store.Of(r.client).Reachable(r.ctx, names)
 	if len(up) == 0 {
 		return nil, nil, cmp.Or(err, away)
 	}
@@ -191,7 +191,7 @@ func (r *request) selectedIDs(f selection) (ids map[string][]string, skipped []s
 		case f.node == "":
 			ids[name] = nil
 		default:
-			for j, err := range r.client.Store().ActiveJobs(r.ctx, name) {
+			for j, err := range store.Of(r.client).ActiveJobs(r.ctx, name) {
 				if err != nil {
 					return nil, nil, err
 				}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/node/dashboard"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -62,7 +63,7 @@ func (s *site) job(name, id string) queue.Record { return must(s.jobs.Job(s.t.Co
 
 // failAll lets the waiting jobs of a queue fail once.
 func (s *site) failAll(name string, why error) {
-	session := must(jobrun.NewSession(s.jobs.Store(), fmt.Sprintf("vm2-%x", time.Now().UnixNano())))
+	session := must(jobrun.NewSession(store.Of(s.jobs), fmt.Sprintf("vm2-%x", time.Now().UnixNano())))
 	var results []*jobrun.Result
 	for _, c := range must(session.Fetch(s.t.Context(), name, jobrun.Fetch{Want: 100})).Claims {
 		results = append(results, c.Settle("vm2", why))

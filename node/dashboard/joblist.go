@@ -130,7 +130,7 @@ func (f selection) longestRunning(ctx context.Context, c *queue.Client, names []
 	if len(jobs) > f.Limit {
 		jobs, next = jobs[:f.Limit], startOrder(jobs[f.Limit-1])
 	}
-	return jobs, next, addProgress(ctx, c.Store(), jobs)
+	return jobs, next, addProgress(ctx, store.Of(c), jobs)
 }
 
 // addProgress reads the progress of active jobs, which lists leave out.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/basics/access"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
 	"github.com/kelpiehq/kelpie/queue"
@@ -135,7 +136,7 @@ func readEdit(r *request) (_ admin.JobAction, sequel string, _ error) {
 	priority, err := r.number("set_priority", 0, 9)
 	e := queue.Edit{Kind: r.value("set_kind"), Queue: r.value("set_queue"), Priority: priority}
 	if e.Kind != "" {
-		err = cmp.Or(err, inField("set_kind", queue.CheckName("kind", e.Kind)))
+		err = cmp.Or(err, inField("set_kind", jobdata.CheckName("kind", e.Kind)))
 	}
 	if e.Queue != "" {
 		err = cmp.Or(err, inField("set_queue", r.mayUse(e.Queue)))

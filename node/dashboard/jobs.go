@@ -12,6 +12,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -207,7 +208,7 @@ func (r *request) readJobs(f selection) (l jobList, ready bool, err error) {
 	l, err = cachedUntilReload(ctx, r, key, func(ctx context.Context, c *queue.Client) (jobList, error) {
 		l, err := f.list(ctx, c, s, at)
 		if err == nil {
-			err = cmp.Or(l.readStopping(ctx, c.Store()), l.readMatches(ctx, c.Store(), f.Payload))
+			err = cmp.Or(l.readStopping(ctx, store.Of(c)), l.readMatches(ctx, store.Of(c), f.Payload))
 		}
 		return l, err
 	})

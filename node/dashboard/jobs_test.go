@@ -12,6 +12,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -109,12 +110,12 @@ func TestJobActionsAskAndObeyTokens(t *testing.T) {
 	asked.confirm().want(200, "More jobs match now", "Remove 14 jobs?").confirm().want(200, "Removed 14 jobs.")
 	s.awaitJobs("mail", queue.Waiting, 0)
 	s.awaitJobs("other", queue.Waiting, 2)
-	if acts := must(s.jobs.Store().AuditLog(t.Context(), 10)); len(acts) != 3 || acts[0].Who != "mail" || acts[0].What != "remove" || acts[0].Count != 14 {
+	if acts := must(store.Of(s.jobs).AuditLog(t.Context(), 10)); len(acts) != 3 || acts[0].Who != "mail" || acts[0].What != "remove" || acts[0].Count != 14 {
 		t.Errorf("audit log: %+v", acts)
 	}
 
 	asked = c.post("/jobs/remove", "all", "yes", "queue", "other", "back", "/jobs").want(200, "Remove 2 jobs?")
-	for at := must(s.jobs.Store().Now(t.Context())); must(s.jobs.Store().Now(t.Context())).Sub(at) < 2*time.Millisecond; {
+	for at := must(store.Of(s.jobs).Now(t.Context())); must(store.Of(s.jobs).Now(t.Context())).Sub(at) < 2*time.Millisecond; {
 	}
 	must(s.jobs.Cancel(t.Context(), "other", other[1]))
 	s.addJobs(1, "send", "", queue.JobOptions{Queue: "other"})

@@ -65,7 +65,7 @@ func (f *jobForm) submit(ctx context.Context, r *request) error {
 
 // changes checks the form, and returns the values that differ from old.
 func (f *jobForm) changes(r *request, old jobValues, withPayload bool) (e queue.Edit, _ error) {
-	if err := cmp.Or(inField("kind", queue.CheckName("kind", f.Typed.Kind)), inField("to", r.mayUse(f.Typed.Queue))); err != nil {
+	if err := cmp.Or(inField("kind", jobdata.CheckName("kind", f.Typed.Kind)), inField("to", r.mayUse(f.Typed.Queue))); err != nil {
 		return e, err
 	}
 	if f.Typed.Kind != old.Kind {

@@ -70,7 +70,9 @@ func (r *request) kinds(name string) (rows []kindRow, ok bool) {
 	}
 	ctx, cancel := context.WithTimeout(r.ctx, limit)
 	defer cancel()
-	rows, err := overview.Cached(ctx, r.monitor, "kinds "+name, func(ctx context.Context, c *queue.Client) ([]kindRow, error) { return readKinds(ctx, c.Store(), name) })
+	rows, err := overview.Cached(ctx, r.monitor, "kinds "+name, func(ctx context.Context, c *queue.Client) ([]kindRow, error) {
+		return readKinds(ctx, store.Of(c), name)
+	})
 	return rows, err == nil
 }
 

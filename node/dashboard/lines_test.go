@@ -20,11 +20,11 @@ func TestOneRowStandsForALineOnAllHosts(t *testing.T) {
 		check(t, s.jobs.SetSchedule(t.Context(), line))
 	}
 	const name = "kelpie.cron.h9"
-	id, session := must(s.jobs.RunSchedule(t.Context(), "backup.h9")), must(jobrun.NewSession(s.jobs.Store(), "agent-1"))
+	id, session := must(s.jobs.RunSchedule(t.Context(), "backup.h9")), must(jobrun.NewSession(store.Of(s.jobs), "agent-1"))
 	claim := must(session.Fetch(t.Context(), name, jobrun.Fetch{Want: 1})).Claims[0]
 	write := store.OutputWrite{ID: id, Token: claim.Token()}
 	write.Text = []byte("the password")
-	must(s.jobs.Store().WriteOutput(t.Context(), name, []store.OutputWrite{write}))
+	must(store.Of(s.jobs).WriteOutput(t.Context(), name, []store.OutputWrite{write}))
 	must(session.Fetch(t.Context(), name, jobrun.Fetch{Settle: []*jobrun.Result{claim.Settle("a", errors.New("exit 1"))}}))
 
 	c := s.start("a")

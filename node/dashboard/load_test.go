@@ -88,7 +88,7 @@ func (l *load) within(what string, took, limit time.Duration) {
 }
 
 func (l *load) fill() {
-	ctx, session := l.t.Context(), must(jobrun.NewSession(l.jobs.Store(), "idle0-a"))
+	ctx, session := l.t.Context(), must(jobrun.NewSession(store.Of(l.jobs), "idle0-a"))
 	var names []string
 	for i := range loadQueues {
 		name, n := fmt.Sprint("q", i), loadJobs/2/loadQueues
@@ -121,7 +121,7 @@ func (l *load) fill() {
 		}
 	}
 	must(l.jobs.Enqueue(ctx, queue.Request{Kind: "send", JobOptions: queue.JobOptions{Queue: "q0", ID: "one"}}))
-	check(l.t, historystore.Of(l.jobs.Store()).Fold(ctx, names, time.Now().Add(time.Minute)))
+	check(l.t, historystore.Of(l.jobs).Fold(ctx, names, time.Now().Add(time.Minute)))
 	for _, name := range names[:20] {
 		check(l.t, l.jobs.SetSchedule(ctx, queue.Schedule{Name: name, Cron: "@yearly", Job: queue.Request{Kind: "echo"}}))
 	}
@@ -132,7 +132,7 @@ func (l *load) beat(sessions int) {
 	all := func() {
 		for i := range sessions {
 			info := fmt.Appendf(nil, `{"queues":{"q%d":1},"kinds":["send"],"workers":20,"minor_format":%d}`, i, store.MinorFormat)
-			_, _ = l.jobs.Store().Heartbeat(l.t.Context(), store.Heartbeat{Session: fmt.Sprintf("idle%d-a", i), Info: info}) // the next one follows
+			_, _ = store.Of(l.jobs).Heartbeat(l.t.Context(), store.Heartbeat{Session: fmt.Sprintf("idle%d-a", i), Info: info}) // the next one follows
 		}
 	}
 	all()
@@ -176,7 +176,7 @@ func (l *load) browse(addresses ...string) (stop func()) {
 
 func (l *load) redisCPU(d time.Duration) (percent float64) {
 	used := func() float64 {
-		info := must(l.jobs.Store().Info(l.t.Context()))
+		info := must(store.Of(l.jobs).Info(l.t.Context()))
 		return must(strconv.ParseFloat(info["used_cpu_user"], 64)) + must(strconv.ParseFloat(info["used_cpu_sys"], 64))
 	}
 	before := used()

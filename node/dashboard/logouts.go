@@ -108,7 +108,7 @@ func (l *logouts) exchange(began time.Time, unsent webstore.Logouts) {
 	var stored webstore.Logouts
 	client, err := l.source.Client()
 	if err == nil {
-		stored, err = webstore.Of(client.Store()).ExchangeLogouts(ctx, unsent, maxLogouts, access.SessionLasts)
+		stored, err = webstore.Of(client).ExchangeLogouts(ctx, unsent, maxLogouts, access.SessionLasts)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()

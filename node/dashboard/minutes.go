@@ -25,11 +25,11 @@ func (r *request) recentText(name string) string {
 	ctx, cancel := context.WithTimeout(r.ctx, partWait)
 	defer cancel()
 	m, err := overview.Cached(ctx, r.monitor, "minutes "+name, func(ctx context.Context, c *queue.Client) (recentMinutes, error) {
-		now, err := c.Store().ServerTime(ctx, name)
+		now, err := store.Of(c).ServerTime(ctx, name)
 		if err != nil {
 			return recentMinutes{}, err
 		}
-		return readMinutes(ctx, c.Store(), name, time.UnixMilli(now))
+		return readMinutes(ctx, store.Of(c), name, time.UnixMilli(now))
 	})
 	if err != nil {
 		return ""

@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/node/dashboard"
@@ -129,7 +130,7 @@ func TestAMountedHandlerAllowsOnlyWhatTheApplicationGrants(t *testing.T) {
 	c.get(job).want(200, "secret", "User Ada &lt;ada@shop.example&gt;")
 	c.post(base+"/queues/mail/pause").confirm().want(200, "Paused queue mail")
 	c.call("PATCH", base+"/v1/queues/mail", `{"limit":3}`).want(200)
-	if acts, ada := must(s.jobs.Store().AuditLog(t.Context(), 10)), users["ada"].Name; len(acts) != 2 || acts[0].Who != ada || acts[1].Who != ada {
+	if acts, ada := must(store.Of(s.jobs).AuditLog(t.Context(), 10)), users["ada"].Name; len(acts) != 2 || acts[0].Who != ada || acts[1].Who != ada {
 		t.Errorf("audit log: %+v", acts)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/historystore"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/queue"
@@ -34,7 +35,7 @@ func TestEndedJobsOfAllQueuesComeNewestFirst(t *testing.T) {
 func TestAQueueNamesTheKindsThatFailOrHaveBecomeSlow(t *testing.T) {
 	t.Parallel()
 	s, now := newSite(t), time.Now()
-	jobs := s.jobs.Store()
+	jobs := store.Of(s.jobs)
 	earlier := fmt.Sprintln(now.Add(-time.Hour).UnixMilli(), 10, 0, 2000)
 	check(t, jobs.Redis.HSet(t.Context(), jobs.Keys.Of("a", "kindruns"), "steady", earlier, "upload", earlier).Err())
 	for kind, took := range map[string]int64{"steady": 250, "upload": 3000} {

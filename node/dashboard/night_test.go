@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -22,12 +23,12 @@ func (s *site) addNight(name, text string, result error) (id string) {
 }
 
 func (s *site) addRunIn(queueName, name, text string, result error) (id string) {
-	ctx, session := s.t.Context(), must(jobrun.NewSession(s.jobs.Store(), "db1-"+name))
+	ctx, session := s.t.Context(), must(jobrun.NewSession(store.Of(s.jobs), "db1-"+name))
 	job := queue.Request{Kind: "script", JobOptions: queue.JobOptions{Queue: queueName, MaxAttempts: 1}}
 	check(s.t, s.jobs.SetSchedule(ctx, queue.Schedule{Name: name, Cron: "@yearly", Overlap: queue.OverlapSkip, Expect: queue.ExpectAuto, Job: job}))
-	id = must(s.jobs.Store().RunSchedule(ctx, name, lastNight, nil))
+	id = must(store.Of(s.jobs).RunSchedule(ctx, name, lastNight, nil))
 	c := must(session.Fetch(ctx, queueName, jobrun.Fetch{Want: 1})).Claims[0]
-	write := func(_ context.Context, c *queue.Claim) error { fmt.Fprint(c.Output(), text); return result }
+	write := func(_ context.Context, c *jobrun.Claim) error { fmt.Fprint(c.Output(), text); return result }
 	c.Run(ctx, write, func(err error) {
 		must(session.Fetch(ctx, queueName, jobrun.Fetch{Settle: []*jobrun.Result{c.Settle("db1", err)}, Bye: true}))
 	})

@@ -11,8 +11,8 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/access"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
-	"github.com/kelpiehq/kelpie/queue"
 )
 
 // The page "Nodes" shows whether the cluster is healthy: which nodes and pull workers run, how busy they are, and
@@ -226,30 +226,30 @@ func shortName(name string) string {
 	return name
 }
 
-func withNode(serve func(r *request, name string, sessions []queue.NodeInfo) error) func(*request) error {
+func withNode(serve func(r *request, name string, sessions []nodestore.NodeInfo) error) func(*request) error {
 	return func(r *request) error {
 		if err := r.needAllQueues(); err != nil {
 			return err
 		}
 		name := r.PathValue("node")
-		nodes, err := r.client.Nodes(r.ctx)
+		nodes, err := nodestore.Of(r.client).Nodes(r.ctx)
 		if err != nil {
 			return err
 		}
-		if nodes = where(nodes, func(n queue.NodeInfo) bool { return n.Name == name }); len(nodes) == 0 {
+		if nodes = where(nodes, func(n nodestore.NodeInfo) bool { return n.Name == name }); len(nodes) == 0 {
 			return fail(http.StatusNotFound, "There is no live node %.100s.", name)
 		}
 		return serve(r, name, nodes)
 	}
 }
 
-func drainNode(r *request, name string, sessions []queue.NodeInfo) error {
+func drainNode(r *request, name string, sessions []nodestore.NodeInfo) error {
 	if !r.confirmed() {
 		return r.ask(question{Title: "Drain " + name + "?", Text: "It finishes its active jobs, and takes no new ones until somebody resumes or restarts it.", Button: "Drain"})
 	}
 	return r.finishAction(r.operator().DrainNodes(r.ctx, sessions), r.back())
 }
 
-func resumeNode(r *request, name string, sessions []queue.NodeInfo) error {
+func resumeNode(r *request, name string, sessions []nodestore.NodeInfo) error {
 	return r.finishAction(r.operator().ResumeNodes(r.ctx, sessions), r.back())
 }

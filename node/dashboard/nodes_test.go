@@ -14,6 +14,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/basics/access"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/node/dashboard"
@@ -111,7 +112,7 @@ func TestTimesOfAKillOnTheNodesPage(t *testing.T) {
 func TestDrainAndResumeANode(t *testing.T) {
 	t.Parallel()
 	c := newSite(t).start("n1")
-	session := must(c.jobs.Nodes(t.Context()))[0].Session
+	session := must(nodestore.Of(c.jobs).Nodes(t.Context()))[0].Session
 	c.until("/nodes", "n1 is the sweeper", session)
 	c.as("read").until("/nodes", "n1 running").without(session, "/drain")
 	c.as("mail").post("/nodes/n1/drain", "confirmed", "yes").want(403, "needs the queue *")

@@ -110,7 +110,7 @@ func (r *request) repeat(o outcome) error {
 func (r *request) claimForm(waiting context.Context, id string) (earlier *outcome, isClaimed bool, _ error) {
 	for isTaken := false; ; isTaken = true {
 		ctx, cancel := context.WithTimeout(waiting, recordWait)
-		record, err := webstore.Of(r.client.Store()).ClaimForm(ctx, id, r.forms.mark)
+		record, err := webstore.Of(r.client).ClaimForm(ctx, id, r.forms.mark)
 		cancel()
 		switch {
 		case err != nil && !isTaken:
@@ -136,5 +136,5 @@ func (r *request) finishForm(id string) error {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.ctx), recordWait)
 	defer cancel()
-	return webstore.Of(r.client.Store()).FinishForm(ctx, id, string(record))
+	return webstore.Of(r.client).FinishForm(ctx, id, string(record))
 }

@@ -13,13 +13,14 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
 // addDead adds dead jobs to a queue that no node serves, and returns their ids.
 func (s *site) addDead(n int, kind, payload, why string, o queue.JobOptions) []string {
 	ctx, ids := s.t.Context(), s.addJobs(n, kind, payload, o)
-	session := must(jobrun.NewSession(s.jobs.Store(), fmt.Sprintf("vm-%x", time.Now().UnixNano())))
+	session := must(jobrun.NewSession(store.Of(s.jobs), fmt.Sprintf("vm-%x", time.Now().UnixNano())))
 	for left := n; left > 0; {
 		var results []*jobrun.Result
 		for _, c := range must(session.Fetch(ctx, o.Queue, jobrun.Fetch{Want: min(left, 100)})).Claims {

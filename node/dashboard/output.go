@@ -16,7 +16,7 @@ import (
 
 // readOutput returns the output of a job as text without control sequences.
 func readOutput(ctx context.Context, c *queue.Client, name, id string) (string, error) {
-	text, err := c.Store().ReadOutput(ctx, name, id, store.OutputQuery{})
+	text, err := store.Of(c).ReadOutput(ctx, name, id, store.OutputQuery{})
 	return text.Displayed(), err
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/basics/access"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
@@ -183,9 +184,9 @@ func findPage(r *request) error {
 	r.awaitSnapshot()
 	s, text := r.snapshot(), r.value("q")
 	var all []searchResult
-	if queue.CheckID(text) == nil {
+	if jobdata.CheckID(text) == nil {
 		homes, err := overview.Cached(r.ctx, r.monitor, "find "+text, func(ctx context.Context, c *queue.Client) ([][]string, error) {
-			return c.Store().FindQueues(ctx, text)
+			return store.Of(c).FindQueues(ctx, text)
 		})
 		if away := store.AwayQueues(err); away != nil { // the snapshot may not know it yet
 			marked := *s

@@ -65,9 +65,9 @@ func TestTheOverviewNamesAndSilencesProblems(t *testing.T) {
 func TestALossOfDataShowsUntilItIsSilenced(t *testing.T) {
 	t.Parallel()
 	c := newSite(t).start("n1")
-	check(t, c.jobs.Store().RecordLoss(t.Context(), store.Loss{Back: 40 * time.Second}, time.Now()))
+	check(t, store.Of(c.jobs).RecordLoss(t.Context(), store.Loss{Back: 40 * time.Second}, time.Now()))
 	c.until("/", "Redis has lost data", "It went back by about 40 seconds.", "restore a backup")
-	c.post("/silence?key="+must(c.jobs.Store().Losses(t.Context()))[0].Key()).confirm("for", "1h").want(200)
+	c.post("/silence?key="+must(store.Of(c.jobs).Losses(t.Context()))[0].Key()).confirm("for", "1h").want(200)
 	c.until("/", "1 silenced problem").without("Redis has lost data")
 }
 
@@ -96,7 +96,7 @@ func TestQueuesArePagedSortedAndFound(t *testing.T) {
 	t.Parallel()
 	c := newSite(t).withoutNode()
 	for i := range 105 {
-		check(t, c.jobs.Store().Register(t.Context(), fmt.Sprintf("q%03d", i)))
+		check(t, store.Of(c.jobs).Register(t.Context(), fmt.Sprintf("q%03d", i)))
 	}
 	id := c.put(1, "q104", "echo", "")
 	c.until("/queues", "105 queues, 1 with trouble", "Dead q104 not served", "1 to 100 of 105")
@@ -112,7 +112,7 @@ func TestHistoryInTheZoneOfTheBrowser(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
 	s.put(1, "mail", "echo", "")
-	at, st := time.Now().Add(-10*time.Minute), s.jobs.Store()
+	at, st := time.Now().Add(-10*time.Minute), store.Of(s.jobs)
 	field := func(t time.Time) string { return fmt.Sprint(t.Unix()/60, " completed") }
 	check(t, st.Redis.HSet(t.Context(), st.Keys.Of("mail", "minutes"), field(at), 1200, field(at.Add(-3*time.Hour)), 34).Err())
 	c := s.withoutNode()
@@ -148,7 +148,7 @@ func TestASyncedScheduleShowsItsApp(t *testing.T) {
 	t.Parallel()
 	c := newSite(t).start("n1")
 	d := must(queue.Schedule{Name: "digest", Cron: "@yearly", Job: queue.Request{Kind: "echo"}}.Definition())
-	must(scheduler.Sync{App: "shop", Revision: "42", Schedules: []schedulestore.ScheduleDefinition{d}}.Apply(t.Context(), c.jobs.Store()))
+	must(scheduler.Sync{App: "shop", Revision: "42", Schedules: []schedulestore.ScheduleDefinition{d}}.Apply(t.Context(), store.Of(c.jobs)))
 	c.until("/schedules/digest", `<dt>App</dt><dd>shop <span class="soft">42<`)
 	c.post("/schedules/digest/remove").want(200, "The next sync of app shop brings it back")
 }
@@ -178,7 +178,7 @@ func TestAJobThatCrashedNodesIsShownAndItsRetryWarns(t *testing.T) {
 	c, ctx := newSite(t).start("n1"), t.Context()
 	id := must(c.jobs.Enqueue(ctx, queue.Request{Kind: "k", JobOptions: queue.JobOptions{Queue: "mail", MaxAttempts: 2}}))
 	for _, name := range []string{"vm8", "vm10"} {
-		s, held := c.jobs.Store(), map[string][]string{"mail": {id}}
+		s, held := store.Of(c.jobs), map[string][]string{"mail": {id}}
 		must(must(jobrun.NewSession(s, name+"-a")).Fetch(ctx, "mail", jobrun.Fetch{Want: 1}))
 		must(sweepstore.Of(s).ReclaimBlaming(ctx, s.Culprit(ctx, held), "mail", 1<<52, name+"-a", name, []string{id}))
 	}

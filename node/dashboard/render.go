@@ -109,7 +109,7 @@ func (r *request) renderStatus(status int, name, title string, data any) error {
 		f.Operate, f.Payload, f.AllQueues = c.Has(access.Operate), c.Has(access.Payload), c.AllQueues()
 	}
 	if r.monitor != nil {
-		f.Prefix, f.Snapshot = r.client.Store().Prefix(), r.snapshot()
+		f.Prefix, f.Snapshot = store.Of(r.client).Prefix(), r.snapshot()
 	}
 	t, err := templates.get(name+" "+r.zone.String()+" "+r.base, func() (*template.Template, error) {
 		return template.New("layout.html").Funcs(functions(r.zone, r.base)).ParseFS(files, "templates/layout.html", "templates/*.part.html", "templates/"+name+".html")

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -71,7 +72,7 @@ func TestAnEditOfManyJobsSaysWhyItRefusedSome(t *testing.T) {
 func TestAnUnfinishedMoveIsFinishedFromItsCard(t *testing.T) {
 	t.Parallel()
 	c := newSite(t).withNotices()
-	ctx, s := t.Context(), c.jobs.Store()
+	ctx, s := t.Context(), store.Of(c.jobs)
 	ids := c.addJobs(2, "send", "", queue.JobOptions{Queue: "mial"})
 	check(t, s.Redis.Set(ctx, s.Keys.Of("mail", "saved"), "a wrong type stops the second step", 0).Err())
 	c.post("/jobs/move?queue=mial", "all", "yes").confirm("set_queue", "mail").want(200, `id="warning"`, "the move is not finished")
@@ -102,7 +103,7 @@ func TestRetriesAreToldFromPlannedJobsAndRunNow(t *testing.T) {
 	asked := c.post(run, "all", "yes").want(200, "Run 29 jobs now?", "with a failed attempt").without("includes jobs")
 	asked.confirm("over", "soon").want(400, "must be a duration")
 	asked.confirm("over", "1h").want(200, "Rescheduled 29 jobs. The starts are spread over 1 h.")
-	due, now := map[time.Time]bool{}, must(c.jobs.Store().Now(t.Context()))
+	due, now := map[time.Time]bool{}, must(store.Of(c.jobs).Now(t.Context()))
 	for _, id := range retries[1:] {
 		at := c.job("hooks", id).DueAt
 		if due[at] = true; at.Sub(now) > time.Hour {

@@ -11,6 +11,7 @@ import (
 	"unicode"
 
 	"github.com/kelpiehq/kelpie/internal/basics/access"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -107,7 +108,7 @@ func (r *request) need(role access.Role) error {
 
 // mayUse checks the name of a queue, and that the caller may use it.
 func (r *request) mayUse(name string) error {
-	if err := queue.CheckName("queue", name); err != nil {
+	if err := jobdata.CheckName("queue", name); err != nil {
 		return fail(http.StatusBadRequest, "%s", sentence(err.Error()))
 	}
 	if !r.caller.MayUse(name) {

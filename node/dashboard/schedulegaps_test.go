@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -18,7 +19,7 @@ func (s *site) setDaily(name string, days int) (last time.Time) {
 	last = time.Now().UTC().Add(-12 * time.Hour).Truncate(time.Hour)
 	job := queue.Request{Kind: "script", JobOptions: queue.JobOptions{Queue: name, MaxAttempts: 1}}
 	check(s.t, s.jobs.SetSchedule(s.t.Context(), queue.Schedule{Name: name, Cron: fmt.Sprintf("0 %d * * *", last.Hour()), Job: job}))
-	check(s.t, schedulestore.Of(s.jobs.Store()).ChangeSchedule(s.t.Context(), name, func(r *schedulestore.ScheduleRecord, _ int64) error {
+	check(s.t, schedulestore.Of(s.jobs).ChangeSchedule(s.t.Context(), name, func(r *schedulestore.ScheduleRecord, _ int64) error {
 		r.Start = last.AddDate(0, 0, -days).UnixMilli()
 		r.From = r.Start
 		return nil
@@ -32,19 +33,19 @@ func TestMissedTicksAndTheNewestFailureShow(t *testing.T) {
 	s.setDaily("report", 8)
 
 	// The last two runs of backup die, and a repeat of the older one completes.
-	last, session := s.setDaily("backup", 2), must(jobrun.NewSession(s.jobs.Store(), "db1-1"))
+	last, session := s.setDaily("backup", 2), must(jobrun.NewSession(store.Of(s.jobs), "db1-1"))
 	finish := func(err error) {
 		c := must(session.Fetch(ctx, "backup", jobrun.Fetch{Want: 1})).Claims[0]
 		must(session.Fetch(ctx, "backup", jobrun.Fetch{Settle: []*jobrun.Result{c.Settle("db1", err)}}))
 	}
-	schedules, before := schedulestore.Of(s.jobs.Store()), last.AddDate(0, 0, -1)
+	schedules, before := schedulestore.Of(s.jobs), last.AddDate(0, 0, -1)
 	tick := schedulestore.Tick{ScheduleDefinition: must(schedules.Schedule(ctx, "backup")).ScheduleDefinition}
 	for i, at := range []time.Time{before, last} {
 		tick.After, tick.At, tick.JobID = tick.At, at.UnixMilli(), fmt.Sprint("run", i)
 		must(schedules.Fire(ctx, "backup", 1, []schedulestore.Tick{tick}))
 		finish(errors.New("disk full"))
 	}
-	must(s.jobs.Store().RunSchedule(ctx, "backup", before, nil))
+	must(store.Of(s.jobs).RunSchedule(ctx, "backup", before, nil))
 	finish(nil)
 
 	c := s.start("n1")

@@ -159,7 +159,7 @@ func (r *request) addStrips(rows []scheduleRow) {
 	defer cancel()
 	runs, _ := overview.Cached(ctx, r.monitor, fmt.Sprint("runs ", key.Sum32()), func(ctx context.Context, c *queue.Client) (map[[2]string][]queue.ScheduleRun, error) {
 		runs := map[[2]string][]queue.ScheduleRun{}
-		for i, f := range schedulestore.Of(c.Store()).ReadFired(ctx, records, schedulestore.ListedRuns) {
+		for i, f := range schedulestore.Of(c).ReadFired(ctx, records, schedulestore.ListedRuns) {
 			for _, run := range f.Runs {
 				at := [2]string{records[i].Name, records[i].Queue}
 				runs[at] = append(runs[at], run.ScheduleRun)

@@ -16,6 +16,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -83,11 +84,11 @@ func (r *request) declaringNode(s queue.ScheduleInfo) string {
 	if s.App == "" {
 		return ""
 	}
-	nodes := where(r.snapshot().Served.Live, func(n queue.NodeInfo) bool { return n.App == s.App })
+	nodes := where(r.snapshot().Served.Live, func(n nodestore.NodeInfo) bool { return n.App == s.App })
 	name, _ := overview.Cached(r.ctx, r.monitor, "declarer "+s.Name, func(ctx context.Context, c *queue.Client) (string, error) {
 		var sets scheduler.Checker
-		err := sets.Load(ctx, c.Store(), nodes, nil)
-		if at := slices.IndexFunc(nodes, func(n queue.NodeInfo) bool { return sets.Declares(n, s.Name) }); at >= 0 {
+		err := sets.Load(ctx, store.Of(c), nodes, nil)
+		if at := slices.IndexFunc(nodes, func(n nodestore.NodeInfo) bool { return sets.Declares(n, s.Name) }); at >= 0 {
 			return nodes[at].Name, nil
 		}
 		return "", err

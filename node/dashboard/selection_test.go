@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -42,7 +43,7 @@ func TestCountListQuestionAndActionObeyEachFilter(t *testing.T) {
 				add("payload", 1, "send", "12", "disk 7 is full", usual)
 				add("meta", 1, "send", "4711", "disk 7 is full", with("mail", "acme", "other"))
 				add("cause", 1, "send", "4711", "disk 7 is broken", usual)
-				s := c.jobs.Store()
+				s := store.Of(c.jobs)
 				check(t, s.Redis.ZIncrBy(t.Context(), s.Keys.Of("mail", "dead"), -3600_000, jobs["since"][0]).Err())
 				value, spared := filters.Get(name), jobs[name]
 				if name == "cause" {

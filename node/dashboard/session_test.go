@@ -10,6 +10,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/basics/access"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/webstore"
 )
 
@@ -118,12 +119,12 @@ func TestALogoutLastsWhenManyOthersFollow(t *testing.T) {
 	for i := range 1200 {
 		later[fmt.Sprint("s", i)] = time.Now().UnixMilli() + 1
 	}
-	must(webstore.Of(s.jobs.Store()).ExchangeLogouts(t.Context(), later, 2000, time.Hour))
+	must(webstore.Of(s.jobs).ExchangeLogouts(t.Context(), later, 2000, time.Hour))
 	n2 := s.withoutNode()
 	if n2.accepts(ended) {
 		t.Error("the session is valid again")
 	}
-	if n := s.jobs.Store().Redis.ZCard(t.Context(), s.jobs.Store().Keys.Shared("logouts")).Val(); n != 1000 {
+	if n := store.Of(s.jobs).Redis.ZCard(t.Context(), store.Of(s.jobs).Keys.Shared("logouts")).Val(); n != 1000 {
 		t.Errorf("Redis keeps %d logouts", n)
 	}
 	redistest.Eventually(t, "a new login works", func() bool { return n2.accepts(n2.session()) })

@@ -7,7 +7,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/features/flows"
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
-	"github.com/kelpiehq/kelpie/queue"
+	"github.com/kelpiehq/kelpie/internal/rules/errorcause"
 )
 
 // The page of a flow shows the first failed jobs of its steps, and the page of a step lists all its jobs. A flow's
@@ -73,4 +73,4 @@ func stepJobOf(step flows.StepInfo, j flows.Job) stepJob {
 
 // causeLine shortens an error to one line for a list. It keeps both ends of a long line, because a wrapped Go error
 // names its cause last.
-func causeLine(text string) string { return excerpt(jobdata.CutError(queue.ErrorLine(text), 300), 450) }
+func causeLine(text string) string { return excerpt(jobdata.CutError(errorcause.Line(text), 300), 450) }

@@ -21,6 +21,9 @@ import (
 	standardwebhooks "github.com/standard-webhooks/standard-webhooks/libraries/go"
 	"go.uber.org/goleak"
 
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/kelpiehq/kelpie/queue/queuetest"
@@ -153,13 +156,13 @@ func TestReceiverAcceptsASignatureOfANodeWithAWrongClock(t *testing.T) {
 	})
 	testkit.Bubble(t, func(t *testing.T) {
 		redis := queuetest.New(t, queuetest.Options{Now: func() time.Time { return right }}).Client()
-		if _, err := redis.Store().Now(t.Context()); err != nil {
+		if _, err := store.Of(redis).Now(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		job := &queue.Claim{Info: queue.Info{ID: "job-1", Attempt: 1, MaxAttempts: 3, Payload: []byte(`{"url":"` + r.URL + `","body":{"order":17}}`)}}
-		job.SetClock(redis.Store())
+		job := &jobrun.Claim{Info: queue.Info{ID: "job-1", Attempt: 1, MaxAttempts: 3, Payload: []byte(`{"url":"` + r.URL + `","body":{"order":17}}`)}}
+		job.SetClock(store.Of(redis))
 		h := handler(t, Options{Secrets: []string{secret}})
-		result := job.Settle("n1", Kind.Handler(h.Deliver)(t.Context(), job))
+		result := job.Settle("n1", queuecontrol.Handler(h.Deliver)(t.Context(), job))
 		if result.Delay < 19*time.Minute || result.Delay > 20*time.Minute {
 			t.Errorf("%v: waits %v; the receiver asked for 20 min", result.Err, result.Delay)
 		}

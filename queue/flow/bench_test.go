@@ -18,6 +18,8 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/kelpiehq/kelpie/queue/flow"
@@ -104,8 +106,8 @@ func (s *space) victim() (kill func() time.Duration) {
 		s.ok(r.Err)
 	}
 	redistest.Eventually(s.t, "the victim holds its jobs and is known", func() bool {
-		nodes, _ := s.c.Nodes(s.ctx)
-		return held() == heldJobs && !slices.ContainsFunc(nodes, func(n queue.NodeInfo) bool { return n.KnownMembers() < len(nodes) })
+		nodes, _ := nodestore.Of(s.c).Nodes(s.ctx)
+		return held() == heldJobs && !slices.ContainsFunc(nodes, func(n nodestore.NodeInfo) bool { return n.KnownMembers() < len(nodes) })
 	})
 	time.Sleep(1500 * time.Millisecond) // until then the nodes have connected to each other, and can confirm a death
 	return func() time.Duration {
@@ -132,8 +134,8 @@ func (s *space) process(role string) *os.Process {
 	s.ok(cmd.Start())
 	s.t.Cleanup(func() { _, _ = input.Close(), cmd.Wait() })
 	redistest.Eventually(s.t, name+" is live", func() bool {
-		nodes, _ := s.c.Nodes(s.ctx)
-		return slices.ContainsFunc(nodes, func(n queue.NodeInfo) bool { return n.Name == name && (n.Sweeper || role != "sweeper") })
+		nodes, _ := nodestore.Of(s.c).Nodes(s.ctx)
+		return slices.ContainsFunc(nodes, func(n nodestore.NodeInfo) bool { return n.Name == name && (n.Sweeper || role != "sweeper") })
 	})
 	return cmd.Process
 }
@@ -195,7 +197,7 @@ func BenchmarkSmallFlows(b *testing.B) {
 			for range *chainCount {
 				s.start(chain...)
 			}
-			for s.rdb.ZCard(s.ctx, s.c.Store().Keys.Flow("", "running")).Val() > 0 {
+			for s.rdb.ZCard(s.ctx, store.Of(s.c).Keys.Flow("", "running")).Val() > 0 {
 				time.Sleep(20 * time.Millisecond)
 			}
 		})

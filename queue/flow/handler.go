@@ -11,7 +11,7 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Attempt is the job that a handler has received: a *queue.Job, *queue.Claim or *queue.Info.
+// Attempt is the job that a handler has received: a *queue.Job, *jobrun.Claim or *queue.Info.
 type Attempt = jobrun.Attempt
 
 // Add adds a job with the input in to a step of the flow. Call it from a handler, with the handler's job as j.

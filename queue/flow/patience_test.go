@@ -66,7 +66,7 @@ var patientCalls = map[string]func(s *space) error{
 	"wait":           func(s *space) error { return errorOf(s.c.Wait(s.ctx, "default", "dead")) },
 	"pause":          func(s *space) error { return s.c.Pause(s.ctx, "default") },
 	"signal":         func(s *space) error { return s.c.Signal(s.ctx, "default", "waits", "go", 1) },
-	"set a capacity": func(s *space) error { return s.c.LimitCapacity(s.ctx, "default", 5) },
+	"set a capacity": func(s *space) error { return s.c.SetLimits(s.ctx, "default", queue.Limits{Capacity: new(5)}) },
 	"start a flow": func(s *space) error {
 		return errorOf(flow.Start(s.ctx, s.c, flow.Flow{Steps: []flow.Step{flow.Job("a", work, 1)}}))
 	},
@@ -79,7 +79,7 @@ func spaceWithJobs(t *testing.T) *space {
 	for _, id := range []string{"dead", "waits"} {
 		testkit.Must(work.Enqueue(s.ctx, s.c, 1, queue.JobOptions{ID: id, MaxAttempts: 1}))
 	}
-	session := testkit.Must(jobrun.NewSession(s.c.Store(), "n1-a"))
+	session := testkit.Must(jobrun.NewSession(store.Of(s.c), "n1-a"))
 	claim := testkit.Must(session.Fetch(s.ctx, "default", jobrun.Fetch{Want: 1})).Claims[0]
 	testkit.Must(session.Fetch(s.ctx, "default", jobrun.Fetch{Settle: []*jobrun.Result{claim.Settle("n1", os.ErrInvalid)}}))
 	testkit.Must(flow.Start(s.ctx, s.c, flow.Flow{ID: "runs", Steps: []flow.Step{flow.Job("a", work, 1)}}))

@@ -6,6 +6,8 @@ import (
 	"os"
 	"strings"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/store"
 )
 
 // announce stores the relay's Info in Redis every 10 s, until ctx ends. If all relays of an outbox stop, its rows
@@ -20,7 +22,7 @@ func (r *Relay) announce(ctx context.Context) {
 		info := r.Info()
 		text, _ := json.Marshal(info) // plain fields: cannot fail
 		limited, cancel := context.WithTimeout(ctx, countEvery)
-		err := r.client.Store().ReportOutbox(limited, strings.ToValidUTF8(info.Name, "?"), host, text)
+		err := store.Of(r.client).ReportOutbox(limited, strings.ToValidUTF8(info.Name, "?"), host, text)
 		cancel()
 		pause := countEvery
 		if err != nil && strings.Contains(err.Error(), "permission") {

@@ -85,7 +85,7 @@ func (h *holds) admits(r *row) bool {
 
 func (h *holds) block(r *row, group string) {
 	key := groupKey{r.request.Queue, group}
-	if queue.CheckName("queue", key.queue) != nil {
+	if jobdata.CheckName("queue", key.queue) != nil {
 		key.queue = ""
 	}
 	if seq, ok := h.blocked[key]; group != "" && (!ok || r.key.seq < seq) {

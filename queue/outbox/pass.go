@@ -187,7 +187,7 @@ func (r *Relay) checkReturns(rows []*row) error {
 func (r *Relay) prepareQueues(flush bool) (skipped []any) {
 	now := time.Now()
 	for name, q := range r.queues {
-		q.readAt, _ = r.client.Store().ClockOf(name).Recent()
+		q.readAt, _ = store.Of(r.client).ClockOf(name).Recent()
 		switch {
 		case q.sending != nil, !flush && now.Before(q.retryAt):
 			skipped = append(skipped, name)
@@ -211,7 +211,7 @@ func (r *Relay) send(ctx context.Context, name string, s *send, readAt int64) {
 	ctx, cancel := context.WithTimeout(ctx, passTimeout)
 	defer cancel()
 	if readAt == 0 {
-		_, s.err = r.client.Store().NowOf(ctx, name)
+		_, s.err = store.Of(r.client).NowOf(ctx, name)
 		return
 	}
 	s.err = r.client.EnqueueRows(ctx, s.requests, s.outcomes, readAt)
@@ -260,7 +260,7 @@ func (r *Relay) finishSends(ctx context.Context, wait time.Duration, result *pas
 	r.update(func(info *queue.OutboxInfo) { info.Duplicates += copies })
 	result.standby = (len(done)+len(reused) > 0 || result.stuck != nil) && relayed+duplicates+deleted+copies == 0
 	for name, uuids := range receipts {
-		if err := r.client.Store().ShortenReceipts(ctx, name, uuids); err != nil {
+		if err := store.Of(r.client).ShortenReceipts(ctx, name, uuids); err != nil {
 			r.log.Debug().Err(err).Msg("receipts stay for 30 days")
 		}
 	}

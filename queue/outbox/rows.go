@@ -120,13 +120,13 @@ func (t table) read(ctx context.Context, db *session, s selection, visit func(*r
 // parse validates the row and fills in its request from the column options. It returns why the row cannot become a
 // job, or nil.
 func (r *row) parse() (err error) {
-	if err := queue.CheckID(r.outcome.UUID); err != nil {
+	if err := jobdata.CheckID(r.outcome.UUID); err != nil {
 		return fmt.Errorf("uuid %q: %w", jobdata.Shorten(r.outcome.UUID, 120), input.Rule(err))
 	}
-	if err := queue.CheckName("kind", r.request.Kind); err != nil {
+	if err := jobdata.CheckName("kind", r.request.Kind); err != nil {
 		return err
 	}
-	if err := queue.CheckName("queue", r.request.Queue); err != nil {
+	if err := jobdata.CheckName("queue", r.request.Queue); err != nil {
 		return err
 	}
 	if len(r.request.Payload) >= maxColumn || len(r.options) >= maxColumn {

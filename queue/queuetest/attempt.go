@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -22,7 +23,7 @@ import (
 type attempt struct {
 	context.Context // of the handler
 	space           *Space
-	claim           *queue.Claim
+	claim           *jobrun.Claim
 	began, deadline time.Time // by the Space's clock
 	cancel          context.CancelCauseFunc
 	stop            context.CancelFunc // of the timeout
@@ -31,7 +32,7 @@ type attempt struct {
 }
 
 // begin registers a running attempt, and creates the context for its handler.
-func (s *Space) begin(ctx context.Context, c *queue.Claim) *attempt {
+func (s *Space) begin(ctx context.Context, c *jobrun.Claim) *attempt {
 	a := &attempt{space: s, claim: c, began: s.Now(), deadline: s.Now().Add(c.Timeout), wake: make(chan struct{}, 1)}
 	jobrun.SetRunner(c, a)
 	ctx, a.cancel = context.WithCancelCause(ctx)
@@ -83,7 +84,7 @@ func (s *Space) sendReports() {
 	running := slices.Collect(maps.Keys(s.attempts))
 	s.mu.Unlock()
 	for _, a := range running {
-		_ = jobrun.ReportClaims(context.Background(), s.jobs.Store(), a.claim.Queue, []*queue.Claim{a.claim}) // fails only after close
+		_ = jobrun.ReportClaims(context.Background(), store.Of(s.jobs), a.claim.Queue, []*jobrun.Claim{a.claim}) // fails only after close
 	}
 }
 
@@ -96,7 +97,7 @@ type handlerEnd struct {
 
 // handle runs the handler of a claim, and waits for its result. Handlers that share the wait group start begin at
 // the same time.
-func (s *Space) handle(ctx context.Context, c *queue.Claim, h queue.Handler, start *sync.WaitGroup) (handlerEnd, error) {
+func (s *Space) handle(ctx context.Context, c *jobrun.Claim, h jobrun.Handler, start *sync.WaitGroup) (handlerEnd, error) {
 	a := s.begin(ctx, c)
 	defer s.free(a)
 	ended := make(chan error, 1) // buffered, so that an abandoned handler can finish

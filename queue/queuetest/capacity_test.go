@@ -12,7 +12,7 @@ import (
 func TestAFullQueueRefusesJobsUntilItHasRoom(t *testing.T) {
 	s, importRow := queuetest.New(t), queue.Define[int]("row.import")
 	enqueue := func() error { _, err := importRow.Enqueue(t.Context(), s.Client(), 1); return err }
-	if err := errors.Join(enqueue(), s.Client().LimitCapacity(t.Context(), queue.DefaultQueue, 2), enqueue()); err != nil {
+	if err := errors.Join(enqueue(), s.Client().SetLimits(t.Context(), queue.DefaultQueue, queue.Limits{Capacity: new(2)}), enqueue()); err != nil {
 		t.Fatal(err)
 	}
 	if err := enqueue(); !errors.Is(err, queue.ErrQueueFull) {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/features/flows"
 	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/store"
 )
 
 // In production, the sweeper advances a flow: when a step has finished, the sweeper starts the steps that waited
@@ -33,7 +34,7 @@ func (s *Space) settle(t testing.TB) (changed bool) {
 // runFlows does the sweeper's work on all flows, until nothing changes.
 func (s *Space) runFlows(ctx context.Context) (changed bool, err error) {
 	// There is nothing to do if no flow has been started. Asking the in-memory server directly costs no command.
-	if s.store.HGet(s.jobs.Store().Keys.Shared("meta"), "flows") == "" {
+	if s.store.HGet(store.Of(s.jobs).Keys.Shared("meta"), "flows") == "" {
 		return false, nil
 	}
 	s.settling.Lock()

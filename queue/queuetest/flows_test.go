@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/kelpiehq/kelpie/queue/flow"
@@ -164,7 +165,7 @@ func TestManyEndsOfOtherJobsDoNotHideThoseOfAFlow(t *testing.T) {
 	startFlow(t, s, flow.Job("squares", square, 3))
 	RequireEnqueued(t, s, square)
 	for range 2500 { // more than two reads return
-		if _, err := s.store.XAdd(s.jobs.Store().Keys.Of("default", "ends"), "*", []string{"id", "other", "state", "completed"}); err != nil {
+		if _, err := s.store.XAdd(store.Of(s.jobs).Keys.Of("default", "ends"), "*", []string{"id", "other", "state", "completed"}); err != nil {
 			t.Fatal(err)
 		}
 	}

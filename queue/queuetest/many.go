@@ -17,18 +17,18 @@ import (
 // one queue to each call of h, and does not wait for more jobs. With Overlap, and in the second runs of Twice,
 // each job gets a call of its own.
 func OnMany[In any](kind queue.Kind[In], size int, h func(context.Context, []*queue.Job[In]) error) Handled {
-	newHandler := func(o many.Options) (queue.Handler, func()) {
+	newHandler := func(o many.Options) (jobrun.Handler, func()) {
 		o.Wait, o.Values = math.MaxInt64, context.Background
 		handler := many.New(kind, h, o)
 		return handler.Handle, handler.Flush
 	}
-	alone, _ := newHandler(many.Options{Size: func(*queue.Claim) int { return 1 }})
+	alone, _ := newHandler(many.Options{Size: func(*jobrun.Claim) int { return 1 }})
 	return Handled{kind: kind.Name(), handler: alone, defined: definitionOf(kind.Options()), size: size, newHandler: newHandler}
 }
 
 // claimMore returns first and the due jobs that can share its call.
-func (s *Space) claimMore(ctx context.Context, first *queue.Claim, k Handled) ([]*queue.Claim, error) {
-	claims := []*queue.Claim{first}
+func (s *Space) claimMore(ctx context.Context, first *jobrun.Claim, k Handled) ([]*jobrun.Claim, error) {
+	claims := []*jobrun.Claim{first}
 	for len(claims) < k.size {
 		c, err := s.claim(ctx, first.Queue, map[string]Handled{k.kind: k}, true)
 		if c == nil {
@@ -41,7 +41,7 @@ func (s *Space) claimMore(ctx context.Context, first *queue.Claim, k Handled) ([
 
 // runMany runs first and other due jobs of its kind in one call. It starts their attempts one by one, and
 // waits until each has joined the batch, so that no timer decides which jobs share the call.
-func (s *Space) runMany(t testing.TB, ctx context.Context, first *queue.Claim, k Handled) ([]Outcome, error) {
+func (s *Space) runMany(t testing.TB, ctx context.Context, first *jobrun.Claim, k Handled) ([]Outcome, error) {
 	claims, err := s.claimMore(ctx, first, k)
 	for i := 1; err == nil && i < len(claims); i++ { // the first has its options already
 		err = s.define(ctx, claims[i], k)
@@ -52,7 +52,7 @@ func (s *Space) runMany(t testing.TB, ctx context.Context, first *queue.Claim, k
 	var size atomic.Int64
 	size.Store(math.MaxInt32)
 	joined := make(chan struct{}, 1)
-	h, flush := k.newHandler(many.Options{Size: func(*queue.Claim) int { return int(size.Load()) }, Joined: func() { notify(joined) }})
+	h, flush := k.newHandler(many.Options{Size: func(*jobrun.Claim) int { return int(size.Load()) }, Joined: func() { notify(joined) }})
 	outcomes, errs := make([]*Outcome, len(claims)), make([]error, len(claims))
 	var running sync.WaitGroup
 	for i, c := range claims {

@@ -97,7 +97,7 @@ func TestMetadataStaysThroughAllThatHappensToAJob(t *testing.T) {
 	}
 	run(errors.New("once more"))
 	run(errors.New("dead"))
-	if err := s.Client().RetryWith(ctx, "default", []string{id}, queue.RetryOptions{Priority: queue.Priority(9), FromStart: true})[0].Err; err != nil {
+	if err := s.Client().Retry(ctx, "default", []string{id}, queue.RetryOptions{Priority: queue.Priority(9), FromStart: true})[0].Err; err != nil {
 		t.Fatal(err)
 	}
 	run(nil)

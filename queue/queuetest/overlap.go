@@ -5,7 +5,8 @@ import (
 	"errors"
 	"sync"
 
-	"github.com/kelpiehq/kelpie/queue"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store"
 )
 
 // Overlap is an option of New that starts two attempts of each job at the same time, in two goroutines. It
@@ -22,12 +23,12 @@ import (
 var Overlap = Options{overlap: true}
 
 // handleBeside runs h for the claim c. If stale is not nil, it runs h for that claim at the same time.
-func (s *Space) handleBeside(ctx context.Context, c, stale *queue.Claim, h queue.Handler) (handlerEnd, error) {
+func (s *Space) handleBeside(ctx context.Context, c, stale *jobrun.Claim, h jobrun.Handler) (handlerEnd, error) {
 	var start, other sync.WaitGroup
 	var staleErr error
 	start.Add(1)
 	if stale != nil {
-		key := claimKey{s.jobs.Store().Keys.Of(c.Queue, "jobs"), stale.Token()}
+		key := claimKey{store.Of(s.jobs).Keys.Of(c.Queue, "jobs"), stale.Token()}
 		s.validTokens.Store(key, c.Token())
 		defer s.validTokens.Delete(key)
 		start.Add(1)
@@ -42,7 +43,7 @@ func (s *Space) handleBeside(ctx context.Context, c, stale *queue.Claim, h queue
 type claimKey struct{ jobsKey, token string }
 
 // split returns the claim that counts, and the stale one if the job is overlapped.
-func (s *Space) split(ctx context.Context, c *queue.Claim) (valid, stale *queue.Claim, err error) {
+func (s *Space) split(ctx context.Context, c *jobrun.Claim) (valid, stale *jobrun.Claim, err error) {
 	if !s.overlap || c.MaxAttempts == 1 || c.Expired(nodeName) != nil {
 		return c, nil, nil
 	}

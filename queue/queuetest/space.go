@@ -15,6 +15,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/features/flows"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/redis/embedded"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -134,7 +135,7 @@ func (s *Space) open() error {
 	if s.jobs, err = queue.New(s.own, queue.Options{}); err != nil {
 		return err
 	}
-	s.session, err = jobrun.NewSession(s.jobs.Store(), sessionID)
+	s.session, err = jobrun.NewSession(store.Of(s.jobs), sessionID)
 	return err
 }
 
@@ -249,7 +250,7 @@ func (s *Space) Outage(d time.Duration) {
 	ctx := context.WithoutCancel(s.t.Context())
 	err := s.sweep(ctx)
 	for _, c := range clients { // otherwise their next command would be rejected as too old
-		_, clockErr := c.Store().Now(ctx)
+		_, clockErr := store.Of(c).Now(ctx)
 		err = errors.Join(err, clockErr)
 	}
 	if err != nil {
@@ -282,7 +283,7 @@ func (s *Space) sweep(ctx context.Context) error {
 
 func (s *Space) promote(ctx context.Context, name string) error {
 	for {
-		p, err := sweepstore.Of(s.jobs.Store()).Promote(ctx, name, epoch)
+		p, err := sweepstore.Of(s.jobs).Promote(ctx, name, epoch)
 		if err != nil || p.Moved < sweepstore.PromoteBatch {
 			return err
 		}
@@ -294,7 +295,7 @@ func (s *Space) promote(ctx context.Context, name string) error {
 func (s *Space) trim(ctx context.Context, name string) error {
 	var from sweepstore.TrimCursor
 	for {
-		done, err := sweepstore.Of(s.jobs.Store()).Trim(ctx, name, epoch, from)
+		done, err := sweepstore.Of(s.jobs).Trim(ctx, name, epoch, from)
 		if err != nil || done.Forgotten+done.Excess == 0 {
 			return err
 		}

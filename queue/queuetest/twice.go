@@ -9,7 +9,6 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/queue"
 )
 
 // Jobs are delivered at least once: if a node crashes just before it reports a result, the job runs again. That is
@@ -50,7 +49,7 @@ func (s *Space) dropsSave(jobsKey, token, name string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for a := range s.attempts {
-		if c := a.claim; c.Token() == token && s.jobs.Store().Keys.Of(c.Queue, "jobs") == jobsKey && c.MaxAttempts != 1 {
+		if c := a.claim; c.Token() == token && store.Of(s.jobs).Keys.Of(c.Queue, "jobs") == jobsKey && c.MaxAttempts != 1 {
 			if save := [3]string{jobsKey, c.ID, name}; !a.dropped.Load() && !s.dropped[save] {
 				s.dropped[save] = true
 				a.dropped.Store(true)
@@ -97,8 +96,8 @@ func (d saveDropper) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 }
 
 // nextRun returns the claim with which a job runs again, or nil if it was cancelled or removed.
-func (s *Space) nextRun(ctx context.Context, c *queue.Claim) (*queue.Claim, error) {
-	jobs := s.jobs.Store()
+func (s *Space) nextRun(ctx context.Context, c *jobrun.Claim) (*jobrun.Claim, error) {
+	jobs := store.Of(s.jobs)
 	keys := []string{jobs.Keys.Of(c.Queue, "active"), jobs.Keys.Of(c.Queue, "cancels"), jobs.Keys.Of(c.Queue, "meta")}
 	token, err := s.own.Eval(ctx, newToken, keys, c.ID, sessionID).Text()
 	if err != nil || token == "" {

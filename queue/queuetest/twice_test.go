@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/kelpiehq/kelpie/queue/flow"
@@ -83,7 +84,7 @@ func TestTwiceIsNotStoppedByANewerUniqueJobOrARate(t *testing.T) {
 	s := New(t, Twice)
 	unique := queue.JobOptions{Unique: "17", UniqueWhile: queue.Waiting}
 	buy(t, s, 1, unique)
-	testkit.Check(t, s.Client().LimitRate(t.Context(), queue.DefaultQueue, queue.Rate{Jobs: 1, Per: time.Hour}))
+	testkit.Check(t, s.Client().SetLimits(t.Context(), queue.DefaultQueue, queue.Limits{Rate: &queue.Rate{Jobs: 1, Per: time.Hour}}))
 	var enqueues []error
 	o := Work(t, s, purchase, func(ctx context.Context, _ *queue.Job[int]) error {
 		_, err := purchase.Enqueue(ctx, s.Client(), 2, unique)
@@ -126,7 +127,7 @@ func TestTwiceLeavesNothingOfTheFirstRun(t *testing.T) {
 		t.Errorf("%v has the result %s and the progress %v", o, o.Result, o.Progress)
 	}
 	for _, key := range []string{"active", "saved", "progress", "unique"} {
-		if s.store.Exists(s.jobs.Store().Keys.Of(o.Queue, key)) {
+		if s.store.Exists(store.Of(s.jobs).Keys.Of(o.Queue, key)) {
 			t.Errorf("the key %s is left", key)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/features/many"
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -93,17 +94,17 @@ func Work[In any](t testing.TB, s *Space, kind queue.Kind[In], h func(context.Co
 // Handled pairs a kind with its handler, as an argument of Drain. On and OnMany create one.
 type Handled struct {
 	kind    string
-	handler queue.Handler
+	handler jobrun.Handler
 	defined jobrun.Definition
 
 	// Only from OnMany.
 	size       int
-	newHandler func(many.Options) (h queue.Handler, flush func())
+	newHandler func(many.Options) (h jobrun.Handler, flush func())
 }
 
 // On tells Drain to run the jobs of a kind with the handler h.
 func On[In any](kind queue.Kind[In], h func(context.Context, *queue.Job[In]) error) Handled {
-	return Handled{kind: kind.Name(), handler: kind.Handler(h), defined: definitionOf(kind.Options())}
+	return Handled{kind: kind.Name(), handler: queuecontrol.Handler(h), defined: definitionOf(kind.Options())}
 }
 
 func definitionOf(o queue.JobOptions) jobrun.Definition {
@@ -184,7 +185,7 @@ func (s *Space) work(t testing.TB, handlers map[string]Handled, likely string) (
 // claim claims the next waiting job of these kinds; jobs ahead of it keep their position. It
 // returns nil if there is none, if it is throttled, or if the queue is paused or at its limit.
 // If such a job is likely, it fetches before it looks: listing a long queue takes longer than a fetch.
-func (s *Space) claim(ctx context.Context, name string, handlers map[string]Handled, likely bool) (*queue.Claim, error) {
+func (s *Space) claim(ctx context.Context, name string, handlers map[string]Handled, likely bool) (*jobrun.Claim, error) {
 	s.picking.Lock()
 	defer s.picking.Unlock()
 	if err := s.promote(ctx, name); err != nil {
@@ -214,11 +215,11 @@ func (s *Space) claim(ctx context.Context, name string, handlers map[string]Hand
 
 // sort moves the new jobs of a grouped queue into their groups. One fetch sorts only some.
 func (s *Space) sort(ctx context.Context, name string) error {
-	if grouped, err := s.own.HExists(ctx, s.jobs.Store().Keys.Of(name, "meta"), "grouped").Result(); err != nil || !grouped {
+	if grouped, err := s.own.HExists(ctx, store.Of(s.jobs).Keys.Of(name, "meta"), "grouped").Result(); err != nil || !grouped {
 		return err
 	}
 	for before := int64(-1); ; {
-		left, err := s.jobs.Store().Unsorted(ctx, name)
+		left, err := store.Of(s.jobs).Unsorted(ctx, name)
 		if err != nil || left == 0 || left == before {
 			return err
 		}
@@ -264,7 +265,7 @@ func (s *Space) whyNone(ctx context.Context, name string, handlers map[string]Ha
 // run runs one attempt and records its result. If stale is not nil, Overlap runs that claim at the same time.
 // isSecond is true if Twice has already dropped a completion of this attempt, so that the next completion
 // counts.
-func (s *Space) run(t testing.TB, ctx context.Context, c, stale *queue.Claim, h queue.Handler, isSecond bool) (*Outcome, error) {
+func (s *Space) run(t testing.TB, ctx context.Context, c, stale *jobrun.Claim, h jobrun.Handler, isSecond bool) (*Outcome, error) {
 	end, err := s.handleBeside(t.Context(), c, stale, h)
 	if err != nil {
 		return nil, err
@@ -281,7 +282,7 @@ func (s *Space) run(t testing.TB, ctx context.Context, c, stale *queue.Claim, h 
 			return s.run(t, ctx, again, nil, h, isSecond || !dropped)
 		}
 	}
-	written, _ := s.jobs.Store().ReadOutput(ctx, c.Queue, c.ID, store.OutputQuery{}) // none if the job was removed
+	written, _ := store.Of(s.jobs).ReadOutput(ctx, c.Queue, c.ID, store.OutputQuery{}) // none if the job was removed
 	x, err := s.fetch(ctx, c.Queue, jobrun.Fetch{Settle: []*jobrun.Result{result}})
 	if err != nil {
 		return nil, err
@@ -304,10 +305,10 @@ func (s *Space) run(t testing.TB, ctx context.Context, c, stale *queue.Claim, h 
 }
 
 // define gives a job the options of its kind's definition, as a node does.
-func (s *Space) define(ctx context.Context, c *queue.Claim, k Handled) (err error) {
+func (s *Space) define(ctx context.Context, c *jobrun.Claim, k Handled) (err error) {
 	k.defined.Apply(c)
 	if jobrun.NeedsDefinition(c) {
-		_, err = jobrun.StoreDefinitions(ctx, s.jobs.Store(), c)
+		_, err = jobrun.StoreDefinitions(ctx, store.Of(s.jobs), c)
 	}
 	return err
 }

@@ -33,7 +33,7 @@ func TestSingleJob(t *testing.T) {
 var errNoRoute = errors.New("no route to host")
 
 // runNext runs the next job of a queue with a handler, as a node would.
-func (b browser) runNext(name string, h queue.Handler) {
+func (b browser) runNext(name string, h jobrun.Handler) {
 	ctx, session := b.t.Context(), must(jobrun.NewSession(b.store, fmt.Sprintf("db1-%x", time.Now().UnixNano())))
 	c := must(session.Fetch(ctx, name, jobrun.Fetch{Want: 1})).Claims[0]
 	c.Run(ctx, h, func(err error) {
@@ -41,7 +41,7 @@ func (b browser) runNext(name string, h queue.Handler) {
 	})
 }
 
-func succeed(context.Context, *queue.Claim) error { return nil }
+func succeed(context.Context, *jobrun.Claim) error { return nil }
 
 // addDead stores a dead job with a JSON payload, and returns the address of its page.
 func (b browser) addDead(o queue.JobOptions) (id, page string) {
@@ -129,7 +129,7 @@ func saveAndRetryInVain(b browser) {
 func followOutputPastItsEnd(b browser) {
 	for _, tt := range []struct{ id, deleted, then string }{{"", "jobs", "This job has ended"}, {"chosen", "output", "Only its id stays taken"}} {
 		id := must(b.jobs.Enqueue(b.t.Context(), queue.Request{Kind: "script", JobOptions: queue.JobOptions{Queue: "followed", ID: tt.id}}))
-		b.runNext("followed", func(_ context.Context, c *queue.Claim) error {
+		b.runNext("followed", func(_ context.Context, c *jobrun.Claim) error {
 			b.open("/queues/followed/jobs/" + id)
 			fmt.Fprintln(c.Output(), "first line")
 			b.see("first line")
@@ -151,10 +151,10 @@ func followOutputPastItsEnd(b browser) {
 func watchProgress(b browser) {
 	const isOnFirstScreen = `document.querySelector("progress").getBoundingClientRect().bottom < 664`
 	b.enqueue("import", "", queue.JobOptions{Queue: "watched", ID: "import-17", MaxAttempts: 1})
-	b.runNext("watched", func(ctx context.Context, c *queue.Claim) error {
+	b.runNext("watched", func(ctx context.Context, c *jobrun.Claim) error {
 		fmt.Fprint(c.Output(), strings.Repeat("one more row\n", 200))
 		c.Progress(0.4, "row 400")
-		check(b.t, jobrun.ReportClaims(ctx, b.store, "watched", []*queue.Claim{c}))
+		check(b.t, jobrun.ReportClaims(ctx, b.store, "watched", []*jobrun.Claim{c}))
 		b.open("/queues/watched/jobs/import-17")
 		b.see("40 %: row 400", "one more row")
 		for _, width := range []int64{390, 1280} {
@@ -239,7 +239,7 @@ func lookAtDeadRuns(b browser) {
 		check(b.t, b.jobs.SetSchedule(ctx, queue.Schedule{Name: schedule, Cron: fmt.Sprintf("0 %d * * *", last.Hour()), Job: job}))
 		run := func(daysAgo int, err error) string {
 			id := must(b.store.RunSchedule(ctx, schedule, last.AddDate(0, 0, -daysAgo), nil))
-			b.runNext(name, func(context.Context, *queue.Claim) error { return err })
+			b.runNext(name, func(context.Context, *jobrun.Claim) error { return err })
 			return "/queues/" + name + "/jobs/" + id
 		}
 		repeated, other := run(3, errNoRoute), run(2, errNoRoute)

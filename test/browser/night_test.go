@@ -13,7 +13,7 @@ import (
 )
 
 // addRuns sets a nightly schedule, and runs it once with each handler.
-func (s *shop) addRuns(t *testing.T, name string, expect time.Duration, handlers ...queue.Handler) {
+func (s *shop) addRuns(t *testing.T, name string, expect time.Duration, handlers ...jobrun.Handler) {
 	ctx, session := t.Context(), must(jobrun.NewSession(s.store, "db1-"+strings.ReplaceAll(name, "-", "")))
 	last := time.Now().UTC().Add(-8 * time.Hour).Truncate(time.Hour)
 	job := queue.Request{Kind: "script", JobOptions: queue.JobOptions{Queue: "night", MaxAttempts: 1}}
@@ -27,8 +27,8 @@ func (s *shop) addRuns(t *testing.T, name string, expect time.Duration, handlers
 	}
 }
 
-func script(err error) queue.Handler {
-	return func(_ context.Context, c *queue.Claim) error {
+func script(err error) jobrun.Handler {
+	return func(_ context.Context, c *jobrun.Claim) error {
 		fmt.Fprintln(c.Output(), "warning: table orders is locked\n"+hostile)
 		for n := range 200 {
 			fmt.Fprintf(c.Output(), "table %d ok\n", n)
@@ -77,9 +77,9 @@ func TestLastNight(t *testing.T) {
 	for n := range 25 { // the shop has three more
 		b.addRuns(t, fmt.Sprint("cleanup-", n), queue.ExpectAuto, good, good, good)
 	}
-	var nights []queue.Handler
+	var nights []jobrun.Handler
 	for n := range 20 {
-		nights = append(nights, []queue.Handler{good, good, good, good, bad}[n%5])
+		nights = append(nights, []jobrun.Handler{good, good, good, good, bad}[n%5])
 	}
 	b.addRuns(t, "shop-backup", queue.ExpectAuto, nights...)
 	b.addRuns(t, "tax-export", queue.ExpectAuto, good, bad)
@@ -100,7 +100,7 @@ func TestLastNight(t *testing.T) {
 		b.inspect("night-run")
 	})
 	b.run("live", func(b browser) {
-		b.addRuns(b.t, "report", 0, func(_ context.Context, c *queue.Claim) error {
+		b.addRuns(b.t, "report", 0, func(_ context.Context, c *jobrun.Claim) error {
 			b.open("/queues/night/jobs/" + c.ID)
 			for _, line := range []string{"first line", "second line"} {
 				fmt.Fprintln(c.Output(), line)

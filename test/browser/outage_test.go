@@ -12,6 +12,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -66,7 +67,7 @@ func playOutage(t *testing.T, s *shop, midnight time.Time) {
 		hourly.Cron = fmt.Sprint(midnight.Minute(), " * * * *")
 		check(t, client.SetSchedule(ctx, hourly))
 	}
-	sweeper, session := scheduler.New(client, zerolog.Nop(), &scheduler.Counters{}), must(jobrun.NewSession(client.Store(), "db1-night"))
+	sweeper, session := scheduler.New(client, zerolog.Nop(), &scheduler.Counters{}), must(jobrun.NewSession(store.Of(client), "db1-night"))
 	for _, hour := range []float64{-2, -1, 0, 4.5, 5, 6, 7, 8} {
 		clock.now = midnight.Add(time.Duration(hour * float64(time.Hour)))
 		must(sweeper.Step(ctx, 1))

@@ -21,6 +21,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/access"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -53,7 +54,7 @@ func newShop(t *testing.T, p place, redisURL string) *shop {
 	s := &shop{place: p, redis: redisURL, tokens: map[string]string{}, tokenFile: filepath.Join(t.TempDir(), "tokens")}
 	rdb := must(queue.Open(redisURL))
 	s.jobs = must(queue.New(rdb, queue.Options{Prefix: prefix}))
-	s.store = s.jobs.Store()
+	s.store = store.Of(s.jobs)
 	t.Cleanup(func() { _, _ = s.jobs.Close(), rdb.Close() })
 	var lines []byte
 	for _, c := range []access.Caller{
@@ -139,13 +140,13 @@ func (s *shop) startNode(t *testing.T, name, tokenFile string, queues ...string)
 	return "http://" + s.node(t, name).HTTP
 }
 
-func (s *shop) node(t *testing.T, name string) queue.NodeInfo {
-	for _, n := range must(s.jobs.Nodes(t.Context())) {
+func (s *shop) node(t *testing.T, name string) nodestore.NodeInfo {
+	for _, n := range must(nodestore.Of(s.jobs).Nodes(t.Context())) {
 		if n.Name == name {
 			return n
 		}
 	}
-	return queue.NodeInfo{}
+	return nodestore.NodeInfo{}
 }
 
 // runChild is a node in a process of its own. It ends with its parent at the latest.

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/kelpiehq/kelpie/queue/flow"
@@ -150,7 +151,7 @@ func (w *world) startFlow() {
 	_, err := flow.Start(ctx, w.client, flow.Flow{ID: f.id, Steps: steps})
 	w.log("start %s with jobs %d to %d: %v", f.id, f.jobs[0].number, len(w.jobs)-1, err)
 	if w.obey(err == nil || w.full && errors.Is(err, queue.ErrFull), "error: %v", err); err == nil {
-		f.uid = w.redis.HGet(ctx, w.client.Store().Keys.Flow("", "ids"), f.id).Val()
+		f.uid = w.redis.HGet(ctx, store.Of(w.client).Keys.Flow("", "ids"), f.id).Val()
 		w.flows = append(w.flows, f)
 	}
 	w.follow()

@@ -101,7 +101,7 @@ func (w *world) follow() {
 		if _, changed := w.changed.LoadAndDelete(q); !changed {
 			continue
 		}
-		entries, err := w.client.Store().ReadLog(ctx, q, w.logRead[q], 1<<20)
+		entries, err := store.Of(w.client).ReadLog(ctx, q, w.logRead[q], 1<<20)
 		w.ok(err)
 		w.logRead[q] += int64(len(entries))
 		for _, e := range entries {
@@ -121,7 +121,7 @@ func (w *world) follow() {
 
 // identify finds the job whose payload Redis has just stored.
 func (w *world) identify(q string, m store.LogMove) *job {
-	body, err := w.redis.HGet(ctx, w.client.Store().Keys.Of(q, "jobs"), m.ID).Result()
+	body, err := w.redis.HGet(ctx, store.Of(w.client).Keys.Of(q, "jobs"), m.ID).Result()
 	w.ok(err)
 	number, err := strconv.Atoi(body[strings.LastIndex(body, "\n")+1:])
 	w.ok(err)

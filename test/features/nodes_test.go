@@ -18,7 +18,7 @@ import (
 
 var errHandler = errors.New("the handler has failed")
 
-func (w *world) result(c *queue.Claim) *jobrun.Result {
+func (w *world) result(c *jobrun.Claim) *jobrun.Result {
 	if expired := c.Expired("node"); expired != nil {
 		return expired
 	}
@@ -41,7 +41,7 @@ func (w *world) result(c *queue.Claim) *jobrun.Result {
 func (w *world) fetch(q string) int {
 	w.follow()
 	x := jobrun.Fetch{Want: 5, Ahead: 5, Suspects: jobrun.Room{Free: 1 << 20, All: 1}}
-	w.claims = slices.DeleteFunc(w.claims, func(c *queue.Claim) bool {
+	w.claims = slices.DeleteFunc(w.claims, func(c *jobrun.Claim) bool {
 		if c.Queue != q || !w.calm && w.chance(10) {
 			return false
 		}
@@ -61,7 +61,7 @@ func (w *world) fetch(q string) int {
 // kill ends the node, and recovers its jobs.
 func (w *world) kill() {
 	w.log("kill %s", w.session.ID())
-	s := w.client.Store()
+	s := store.Of(w.client)
 	for _, q := range queues {
 		var ids []string
 		for _, c := range w.claims {
@@ -78,7 +78,7 @@ func (w *world) kill() {
 
 // sweep promotes due jobs, deletes old ones and advances flows.
 func (w *world) sweep() {
-	s := w.client.Store()
+	s := store.Of(w.client)
 	for _, q := range queues {
 		for testkit.Must(sweepstore.Of(s).Promote(ctx, q, epoch)).Moved == sweepstore.PromoteBatch {
 			w.follow()
@@ -113,7 +113,7 @@ func (w *world) watchFlows() {
 // advance makes the passes that are due for a flow.
 func (w *world) advance(f *flowRun) {
 	for range 10 {
-		due, err := w.redis.ZScore(ctx, w.client.Store().Keys.Flow("", "due"), f.uid).Result()
+		due, err := w.redis.ZScore(ctx, store.Of(w.client).Keys.Flow("", "due"), f.uid).Result()
 		if store.IsNil(err) {
 			f.hints = nil
 		}

@@ -23,6 +23,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/kelpiehq/kelpie/queue/outbox"
@@ -62,7 +63,7 @@ type world struct {
 	relay     *outbox.Relay
 	session   *jobrun.Session
 	sessions  int
-	claims    []*queue.Claim
+	claims    []*jobrun.Claim
 
 	interrupt bool // workers run between the calls of operator and runner
 	callsLeft int  // until these two fail, if it is positive
@@ -94,9 +95,9 @@ func newWorld(t *testing.T, seed int) *world {
 	testkit.Must(w.db.Exec(testkit.Must(table.Schema())))
 	w.now.Store(time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC).UnixMilli())
 	w.pass(0)
-	w.ok(w.client.Store().Register(ctx, queues...))
+	w.ok(store.Of(w.client).Register(ctx, queues...))
 	for _, q := range queues {
-		w.ok(w.client.Store().KeepLog(ctx, q, true))
+		w.ok(store.Of(w.client).KeepLog(ctx, q, true))
 	}
 	w.restartRelay()
 	w.newSession()
@@ -124,9 +125,9 @@ func (w *world) pass(d time.Duration) {
 	now := w.now.Add(d.Milliseconds())
 	w.withRoom(func() { w.ok(w.redis.HSet(ctx, "clock", "s", now/1000, "us", now%1000*1000).Err()) })
 	for _, c := range []*queue.Client{w.client, w.operator.Client} { // else Redis refuses their calls as too old
-		c.Store().ClockOf(jobdata.SharedName).Saw(now)
+		store.Of(c).ClockOf(jobdata.SharedName).Saw(now)
 		for _, q := range queues {
-			c.Store().ClockOf(q).Saw(now)
+			store.Of(c).ClockOf(q).Saw(now)
 		}
 	}
 }
@@ -137,19 +138,19 @@ func (w *world) restartRelay() {
 
 func (w *world) newSession() {
 	w.sessions++
-	w.session, w.claims = testkit.Must(jobrun.NewSession(w.client.Store(), fmt.Sprint("node-", w.sessions))), nil
+	w.session, w.claims = testkit.Must(jobrun.NewSession(store.Of(w.client), fmt.Sprint("node-", w.sessions))), nil
 	w.beat()
 }
 
 // beat makes the session a live node that serves all queues, relays the outbox and is the sweeper.
 func (w *world) beat() {
-	info := queue.NodeInfo{
+	info := nodestore.NodeInfo{
 		Name: "node", Queues: map[string]int{"a": 1, "b": 1}, Kinds: []string{work.Name()}, Workers: 100, Active: len(w.claims),
-		MinorFormat: store.MinorFormat, Since: time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC), Outboxes: []queue.OutboxInfo{w.relay.Info()},
+		MinorFormat: store.MinorFormat, Since: time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC), Outboxes: []nodestore.OutboxInfo{w.relay.Info()},
 	}
-	testkit.Must(w.client.Store().Heartbeat(ctx, store.Heartbeat{Session: w.session.ID(), Info: testkit.Must(json.Marshal(info))}))
+	testkit.Must(store.Of(w.client).Heartbeat(ctx, store.Heartbeat{Session: w.session.ID(), Info: testkit.Must(json.Marshal(info))}))
 	w.withRoom(func() {
-		w.ok(w.redis.Set(ctx, w.client.Store().SweeperKey(), strings.Repeat("x", store.LockTokenLength)+w.session.ID(), view.LockTTL).Err())
+		w.ok(w.redis.Set(ctx, store.Of(w.client).SweeperKey(), strings.Repeat("x", store.LockTokenLength)+w.session.ID(), view.LockTTL).Err())
 	})
 }
 

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/redis/health"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -129,7 +130,7 @@ func (t *three) changeRelease(ctx context.Context, deb, version string) {
 	servers := t.redisProcesses(ctx)
 	t.follow(ctx, "Upgrade Kelpie", 0, "kelpie_1.10.0_amd64.deb", deb)
 	var versions []string
-	for _, n := range must(t.client.Nodes(ctx)) {
+	for _, n := range must(nodestore.Of(t.client).Nodes(ctx)) {
 		versions = append(versions, n.Version)
 	}
 	t.holds("all nodes run "+version+", and no Redis has restarted", slices.Equal(versions, slices.Repeat([]string{version}, 3)) && t.redisProcesses(ctx) == servers, fmt.Sprint(versions))

@@ -41,7 +41,7 @@ func (t *three) cron(ctx context.Context) {
 
 func (t *three) awaitRun(ctx context.Context, h *host, id string, state queue.State) (output string) {
 	await(ctx, string(state)+" run", time.Minute, 200*time.Millisecond, func() bool { return must(t.client.Job(ctx, "kelpie.cron."+h.name, id)).State == state })
-	return must(t.client.Store().ReadOutput(ctx, "kelpie.cron."+h.name, id, store.OutputQuery{})).Displayed()
+	return must(store.Of(t.client).ReadOutput(ctx, "kelpie.cron."+h.name, id, store.OutputQuery{})).Displayed()
 }
 
 func (t *three) runLine(ctx context.Context, h *host, name string) (output string) {

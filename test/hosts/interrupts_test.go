@@ -10,6 +10,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 )
 
 // interrupts kills an installation, an upgrade and a restore at each of their steps.
@@ -20,7 +22,7 @@ func (t *three) interrupts(ctx context.Context) {
 	t.whole(ctx)
 	began := time.Now()
 	t.killAtEachStep(ctx, "apply --package "+t.current, 12)
-	for _, n := range must(t.client.Nodes(ctx)) {
+	for _, n := range must(nodestore.Of(t.client).Nodes(ctx)) {
 		t.holds(n.Name+" is upgraded, and takes jobs", n.Version == "9.0.1" && !n.Draining, n.Version)
 	}
 	t.secondOperator(ctx)

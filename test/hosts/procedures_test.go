@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/store"
 )
 
 // procedures follows docs/operate/machines.md under load.
@@ -86,11 +88,11 @@ func (t *three) backUpAndRestore(ctx context.Context) {
 	powerOn(ctx, master)
 	t.whole(ctx)
 	t.eachHasParked(ctx, "100")
-	limit := must(t.client.Store().Server(ctx)).MaxBytes
+	limit := must(store.Of(t.client).Server(ctx)).MaxBytes
 	t.holds("maxmemory outlasts a restore and a failover", limit == 4<<30, fmt.Sprint(limit))
 }
 
 func (t *three) masterNow(ctx context.Context) *host {
 	check(t.rdb.Exists(ctx, "kelpie:none").Err())
-	return t.nodes[slices.IndexFunc(t.nodes, func(h *host) bool { return h.ip+":6379" == t.client.Store().Sentinel.Master() })]
+	return t.nodes[slices.IndexFunc(t.nodes, func(h *host) bool { return h.ip+":6379" == store.Of(t.client).Sentinel.Master() })]
 }

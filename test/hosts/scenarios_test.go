@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/hookserver"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -128,7 +130,7 @@ func (b *testbed) watchLock(ctx context.Context) (stop func() []time.Duration) {
 		tick := time.NewTicker(5 * time.Millisecond)
 		defer tick.Stop()
 		for {
-			now, err := b.rdb.Get(ctx, b.client.Store().SweeperKey()).Result()
+			now, err := b.rdb.Get(ctx, store.Of(b.client).SweeperKey()).Result()
 			if at := time.Now(); err == nil {
 				if holder != "" && now != holder {
 					gaps = append(gaps, at.Sub(seen))
@@ -191,7 +193,7 @@ func (b *testbed) installInTurn(ctx context.Context, deb string) {
 func (b *testbed) deaths(ctx context.Context) {
 	var sweeper, other *host
 	await(ctx, "sweeper", 10*time.Second, 50*time.Millisecond, func() bool {
-		for _, n := range must(b.client.Nodes(ctx)) {
+		for _, n := range must(nodestore.Of(b.client).Nodes(ctx)) {
 			i := slices.IndexFunc(b.nodes, func(h *host) bool { return h.name == n.Name })
 			switch {
 			case i < 0:
@@ -237,7 +239,7 @@ func (b *testbed) kill(ctx context.Context, h *host, role string) {
 
 // session returns the session id of a host's node, "" if it has none.
 func (b *testbed) session(ctx context.Context, h *host) string {
-	for _, n := range must(b.client.Nodes(ctx)) {
+	for _, n := range must(nodestore.Of(b.client).Nodes(ctx)) {
 		if n.Name == h.name && n.HeartbeatAge < 2*time.Second {
 			return n.Session
 		}

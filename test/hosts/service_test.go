@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 )
 
 // service follows docs/production/go-service.md with the shop. It then puts test/examples/hookd into the shop's unit, to
@@ -113,7 +114,7 @@ func (t *three) changeJob(ctx context.Context, e *events, careless, why, problem
 func (t *three) releases(ctx context.Context) map[string]string {
 	byNode := map[string]string{}
 	await(ctx, "the releases of three nodes", time.Minute, 300*time.Millisecond, func() bool {
-		for _, n := range must(t.client.Nodes(ctx)) {
+		for _, n := range must(nodestore.Of(t.client).Nodes(ctx)) {
 			if n.Release != "" {
 				byNode[n.Name] = n.Release
 			}
@@ -154,7 +155,7 @@ func (t *three) bootInBothOrders(ctx context.Context, h *host) {
 		powerOn(ctx, h)
 		await(ctx, "both nodes of "+h.name+" in gossip", time.Minute, 300*time.Millisecond, func() bool {
 			var found []string
-			for _, n := range must(t.client.Nodes(ctx)) {
+			for _, n := range must(nodestore.Of(t.client).Nodes(ctx)) {
 				if strings.HasPrefix(n.Name, h.name) && n.Since.After(bootedAt) && n.KnownMembers() >= 6 {
 					found = append(found, n.Name+" on "+strings.TrimPrefix(n.Gossip, h.ip+":"))
 				}

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -140,7 +141,7 @@ func (t *three) allServe(ctx context.Context, name string) {
 
 func (t *three) workers(ctx context.Context) string {
 	var all []string
-	for _, n := range must(t.client.Nodes(ctx)) {
+	for _, n := range must(nodestore.Of(t.client).Nodes(ctx)) {
 		all = append(all, strconv.Itoa(n.Workers))
 	}
 	return strings.Join(all, " ")

@@ -16,6 +16,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -267,7 +268,7 @@ func (b *testbed) finish(ctx context.Context, before map[string]int) {
 func (b *testbed) waitForNodes(ctx context.Context) {
 	await(ctx, "cluster of three", 60*time.Second, 100*time.Millisecond, func() bool {
 		working := 0
-		for _, n := range must(b.client.Nodes(ctx)) {
+		for _, n := range must(nodestore.Of(b.client).Nodes(ctx)) {
 			if n.HeartbeatAge < 2*time.Second && !n.Draining && n.Workers > 0 {
 				working++
 			}

@@ -40,7 +40,7 @@ var bans = []ban{
 // storeFeatures are the packages below internal/store. Each serves one feature, and can be read alone only as long as
 // it uses nothing of the others. Go itself keeps package store from importing them, since each imports store.
 // Package sender is not listed, because it serves no single feature: any of them may send its commands through it.
-var storeFeatures = []string{"breakerstore", "bulkstore", "deadstore", "historystore", "releasestore", "schedulestore", "sweepstore", "webstore"}
+var storeFeatures = []string{"breakerstore", "bulkstore", "deadstore", "historystore", "nodestore", "queuestore", "redisurl", "releasestore", "schedulestore", "sweepstore", "webstore"}
 
 // storeFeatureOf returns the entry of storeFeatures that contains pkg, or "".
 func storeFeatureOf(pkg string) string {

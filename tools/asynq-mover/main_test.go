@@ -214,7 +214,7 @@ func (w *world) mustKill(command string, nth int) {
 
 func (w *world) queue(name string) queue.QueueInfo {
 	w.Helper()
-	info, err := w.kelpie.Store().DescribeOne(w.Context(), name)
+	info, err := store.Of(w.kelpie).DescribeOne(w.Context(), name)
 	w.ok(err)
 	return info
 }

@@ -216,7 +216,7 @@ func (m *mover) hasJob(ctx context.Context, t *task) (bool, error) {
 
 // describe returns the state of a queue in Kelpie. A queue that does not exist yet is no error.
 func (m *mover) describe(ctx context.Context, name string) (queue.QueueInfo, error) {
-	return m.to.Store().DescribeOne(ctx, name)
+	return store.Of(m.to).DescribeOne(ctx, name)
 }
 
 func pauseOf(info queue.QueueInfo) pause {
@@ -232,7 +232,7 @@ func (m *mover) pause(ctx context.Context, name string) (pause, error) {
 	if err != nil || info.Paused {
 		return pauseOf(info), err
 	}
-	if err := m.to.Store().Register(ctx, name); err != nil {
+	if err := store.Of(m.to).Register(ctx, name); err != nil {
 		return pause{}, err
 	}
 	if err := m.to.Pause(store.WithActor(ctx, actor), name); err != nil {

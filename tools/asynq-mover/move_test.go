@@ -26,6 +26,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redisserver"
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -122,8 +123,8 @@ func (w *world) waiting(name string) (ids []string) {
 // forgetAll does what some hours do to a queue that is not paused: its jobs run, and Kelpie forgets them.
 func (w *world) forgetAll() {
 	if !w.queue("default").Paused {
-		keys := w.kelpie.Store().Keys.List("default", []string{"jobs", "fifo", "delayed"})
-		w.ok(w.kelpie.Store().Redis.Del(w.Context(), keys...).Err())
+		keys := store.Of(w.kelpie).Keys.List("default", []string{"jobs", "fifo", "delayed"})
+		w.ok(store.Of(w.kelpie).Redis.Del(w.Context(), keys...).Err())
 	}
 }
 
@@ -357,7 +358,7 @@ func TestPausesOfTheOperatorStay(t *testing.T) {
 	w.add("a")
 	w.ok(w.inspector.PauseQueue("default"))
 	w.wantLeft(w.mover(exitLeft, nil, "--yes"), map[string]string{"a": "paused in asynq"})
-	w.ok(w.kelpie.Store().Register(t.Context(), "default"))
+	w.ok(store.Of(w.kelpie).Register(t.Context(), "default"))
 	w.ok(w.kelpie.Pause(t.Context(), "default"))
 	w.mustKill("enqueue", 1)
 	w.wantText(strings.Join(w.mover(0, nil, "--yes").Notes, " "), "stays paused")
@@ -554,15 +555,15 @@ func TestTasksThatAFullQueueRefusesStayInAsynq(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	ids := w.addMany(250)
-	w.ok(w.kelpie.Store().Register(w.Context(), "default"))
-	w.ok(w.kelpie.LimitCapacity(w.Context(), "default", 30))
+	w.ok(store.Of(w.kelpie).Register(w.Context(), "default"))
+	w.ok(w.kelpie.SetLimits(w.Context(), "default", queue.Limits{Capacity: new(30)}))
 	r := w.mover(exitLeft, nil, "--yes")
 	w.wantEnqueued("default", 30)
 	w.wantInAsynq(220)
 	if left := r.Left[len(r.Left)-1]; left.Reason != queueFull || w.queue("default").Paused {
 		t.Errorf("the last task is left as %+v, and the queue is %+v", left, w.queue("default"))
 	}
-	w.ok(w.kelpie.LimitCapacity(w.Context(), "default", 0))
+	w.ok(w.kelpie.SetLimits(w.Context(), "default", queue.Limits{Capacity: new(0)}))
 	w.mover(0, nil, "--yes")
 	if !slices.Equal(w.waiting("default"), ids) {
 		t.Error("jobs are missing or in another order")

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -195,7 +197,7 @@ func (m *mover) load(ctx context.Context, p *plan, ids []string) ([]*task, error
 			fit, jobIDs = append(fit, t), append(jobIDs, t.job.ID)
 		}
 	}
-	places, err := m.to.Store().Places(ctx, p.To, jobIDs)
+	places, err := store.Of(m.to).Places(ctx, p.To, jobIDs)
 	if err != nil {
 		return nil, fmt.Errorf("Redis of Kelpie: %w", err)
 	}
@@ -243,7 +245,7 @@ func (m *mover) listLeft(ctx context.Context, moved []*plan) error {
 func (m *mover) addNotes(ctx context.Context) {
 	nodes, nodesErr := m.to.Nodes(ctx)
 	for _, q := range m.report.Queues {
-		if nodesErr == nil && q.Moved > 0 && !slices.ContainsFunc(nodes, func(n queue.NodeInfo) bool {
+		if nodesErr == nil && q.Moved > 0 && !slices.ContainsFunc(nodes, func(n nodestore.NodeInfo) bool {
 			_, serves := n.Queues[q.To]
 			return serves || n.Pulled[q.To] != nil
 		}) {

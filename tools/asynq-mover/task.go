@@ -151,7 +151,7 @@ func (o *options) convert(t *task, to string) error {
 
 // jobID returns the id of a task, or a hash of it if Kelpie does not allow it.
 func jobID(id string) string {
-	if queue.CheckID(id) == nil {
+	if jobdata.CheckID(id) == nil {
 		return id
 	}
 	return fmt.Sprintf("asynq-%x", sha256.Sum256([]byte(id)))
@@ -176,7 +176,7 @@ func (n *names) rename(flag string) error {
 		return errors.New("must be OLD=NEW")
 	}
 	n.chosen[flag[:at]] = flag[at+1:]
-	return queue.CheckName(n.to, flag[at+1:])
+	return jobdata.CheckName(n.to, flag[at+1:])
 }
 
 // of returns the name in Kelpie for a name in asynq, or "" if Kelpie does not allow it. A colon becomes a dot, so
@@ -185,7 +185,7 @@ func (n *names) of(old string) (string, error) {
 	name, chosen := n.chosen[old]
 	if !chosen {
 		name = strings.ReplaceAll(old, ":", ".")
-		if queue.CheckName(n.to, name) != nil {
+		if jobdata.CheckName(n.to, name) != nil {
 			return "", nil
 		}
 		if other, used := n.origins[name]; used && other != old {

@@ -47,6 +47,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/process"
 	"github.com/kelpiehq/kelpie/internal/basics/atomicfile"
 	"github.com/kelpiehq/kelpie/internal/lab/machines"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -221,8 +222,8 @@ func (c *Cluster) Start(ctx context.Context) error {
 
 // Healthy returns nil if each running node has a session with a fresh heartbeat and sees all other running nodes by
 // gossip, and one of them is the sweeper. It ignores the sessions of nodes that have ended.
-func (c *Cluster) Healthy(nodes []queue.NodeInfo) error {
-	newest := map[string]queue.NodeInfo{}
+func (c *Cluster) Healthy(nodes []nodestore.NodeInfo) error {
+	newest := map[string]nodestore.NodeInfo{}
 	for _, n := range nodes {
 		if old, ok := newest[n.Name]; !ok || n.Since.After(old.Since) {
 			newest[n.Name] = n
@@ -259,7 +260,7 @@ func (c *Cluster) Healthy(nodes []queue.NodeInfo) error {
 // WaitHealthy waits until the cluster is healthy. The error says what was wrong last.
 func (c *Cluster) WaitHealthy(ctx context.Context, space *queue.Client) error {
 	for {
-		nodes, err := space.Nodes(ctx)
+		nodes, err := nodestore.Of(space).Nodes(ctx)
 		if err == nil {
 			err = c.Healthy(nodes)
 		}

@@ -22,6 +22,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/load"
 	"github.com/kelpiehq/kelpie/chaos/process"
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -141,11 +142,11 @@ func (f *testCluster) losses() []string {
 }
 
 // eventually waits until what the nodes say of themselves is as wanted.
-func (f *testCluster) eventually(what string, ok func(of map[string]queue.NodeInfo) bool) {
+func (f *testCluster) eventually(what string, ok func(of map[string]nodestore.NodeInfo) bool) {
 	f.t.Helper()
 	testkit.Within(f.t, patience, what, func() bool {
-		of := map[string]queue.NodeInfo{}
-		nodes, err := f.space.Nodes(f.t.Context())
+		of := map[string]nodestore.NodeInfo{}
+		nodes, err := nodestore.Of(f.space).Nodes(f.t.Context())
 		if err != nil {
 			f.t.Fatal(err)
 		}
@@ -184,22 +185,22 @@ func TestANodeKeepsItsNameOverItsProcesses(t *testing.T) {
 	}
 	f.healthy()
 	n1.Pause()
-	f.eventually("n1 is silent", func(map[string]queue.NodeInfo) bool {
-		nodes, err := f.space.Nodes(t.Context())
+	f.eventually("n1 is silent", func(map[string]nodestore.NodeInfo) bool {
+		nodes, err := nodestore.Of(f.space).Nodes(t.Context())
 		wrong := f.Healthy(nodes)
 		return err == nil && wrong != nil && strings.Contains(wrong.Error(), "n1 has sent no heartbeat for")
 	})
 	n1.Resume()
 	f.healthy()
-	f.eventually("the killed session is declared dead", func(map[string]queue.NodeInfo) bool {
-		nodes, _ := f.space.Nodes(t.Context())
+	f.eventually("the killed session is declared dead", func(map[string]nodestore.NodeInfo) bool {
+		nodes, _ := nodestore.Of(f.space).Nodes(t.Context())
 		return len(nodes) == 2
 	})
 	n1.Pause() // End lets it go on, else it could not end
 	if err := f.End(t.Context()); err != nil {
 		t.Error(err)
 	}
-	if nodes, err := f.space.Nodes(t.Context()); err != nil || len(nodes) > 0 {
+	if nodes, err := nodestore.Of(f.space).Nodes(t.Context()); err != nil || len(nodes) > 0 {
 		t.Errorf("after the end there are %+v, %v", nodes, err)
 	}
 	if lost := f.losses(); len(lost) > 0 {
@@ -246,7 +247,7 @@ func TestNodesDoTheWorkOfTheRunAndKeepItsLedger(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f.eventually("the job is completed", func(map[string]queue.NodeInfo) bool {
+	f.eventually("the job is completed", func(map[string]nodestore.NodeInfo) bool {
 		q, err := f.space.Queue(t.Context(), "b")
 		return err == nil && q.Totals.Completed == 1
 	})
@@ -267,14 +268,14 @@ func TestGossipObeysTheLinks(t *testing.T) {
 	t.Parallel()
 	f := newTestCluster(t, 3)
 	f.start()
-	sees := func(of map[string]queue.NodeInfo, name string, want ...string) bool {
+	sees := func(of map[string]nodestore.NodeInfo, name string, want ...string) bool {
 		got := slices.Sorted(slices.Values(of[name].Members))
 		return slices.Equal(got, want)
 	}
 	if err := errors.Join(setAll(f.Links(), Link{Drop: 1}, "n1", "n2"), setAll(f.Links(), Link{Drop: 1}, "n1", "n3")); err != nil {
 		t.Fatal(err)
 	}
-	f.eventually("n1 is alone in gossip, and beats", func(of map[string]queue.NodeInfo) bool {
+	f.eventually("n1 is alone in gossip, and beats", func(of map[string]nodestore.NodeInfo) bool {
 		return sees(of, "n1", "n1") && sees(of, "n2", "n2", "n3") && sees(of, "n3", "n2", "n3")
 	})
 	if err := setAll(f.Links(), Link{}, "n1", "n2", "n3"); err != nil {
@@ -285,7 +286,7 @@ func TestGossipObeysTheLinks(t *testing.T) {
 		t.Fatal(err)
 	}
 	node(f, "n2").Kill()
-	f.eventually("the others notice on a bad network", func(of map[string]queue.NodeInfo) bool {
+	f.eventually("the others notice on a bad network", func(of map[string]nodestore.NodeInfo) bool {
 		return sees(of, "n1", "n1", "n3") && sees(of, "n3", "n1", "n3")
 	})
 	if err := node(f, "n2").Start(t.Context()); err != nil {

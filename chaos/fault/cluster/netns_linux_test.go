@@ -18,8 +18,8 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/fault/proxy"
 	"github.com/kelpiehq/kelpie/chaos/process"
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
-	"github.com/kelpiehq/kelpie/queue"
 )
 
 // cannot says why network namespaces cannot be had here, or nothing.
@@ -86,7 +86,7 @@ func TestNodesInNamespacesMeetOverTheBridge(t *testing.T) {
 	if err := n1.Unplug(); err != nil {
 		t.Fatal(err)
 	}
-	f.eventually("n2 has not heard of n1", func(of map[string]queue.NodeInfo) bool {
+	f.eventually("n2 has not heard of n1", func(of map[string]nodestore.NodeInfo) bool {
 		return !strings.Contains(strings.Join(of["n2"].Members, " "), "n1") && of["n2"].HeartbeatAge < time.Second
 	})
 	if !n1.Running() {

@@ -17,7 +17,7 @@ const (
 	recentUse   = 5 * time.Minute // a use counts for this long
 )
 
-// Report names the tokens that need an operator. queue.NodeInfo describes its fields. It contains no times of use,
+// Report names the tokens that need an operator. nodestore.NodeInfo describes its fields. It contains no times of use,
 // so that it does not change with each request.
 type Report struct {
 	Plain    []string

@@ -14,6 +14,7 @@ import (
 	"go.opentelemetry.io/otel/trace/noop"
 
 	"github.com/kelpiehq/kelpie/internal/basics/tracing"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/kelpiehq/kelpie/queue/queuetest"
 )
@@ -31,7 +32,7 @@ func TestEachEnqueuedJobStoresItsOwnSpan(t *testing.T) {
 		results = append(results, r)
 	}
 	for _, r := range results {
-		body := space.Redis().HGet(ctx, c.Store().Keys.Of("default", "jobs"), r.ID).Val()
+		body := space.Redis().HGet(ctx, store.Of(c).Keys.Of("default", "jobs"), r.ID).Val()
 		if r.Err != nil || !slices.ContainsFunc(spans.Ended(), func(s sdk.ReadOnlySpan) bool {
 			return slices.Contains(s.Attributes(), attribute.String("messaging.message.id", r.ID)) &&
 				strings.Contains(body, string(tracing.AppendTraceparent([]byte(" p"), s.SpanContext())))

@@ -13,6 +13,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -48,7 +49,7 @@ func newChains(t *testing.T) *chains {
 	t.Parallel()
 	server := redistest.Dedicated(t)
 	client := testkit.Must(queue.New(server.Client(t), queue.Options{}))
-	return &chains{t, server, client, testkit.Must(jobrun.NewSession(client.Store(), "n-1"))}
+	return &chains{t, server, client, testkit.Must(jobrun.NewSession(store.Of(client), "n-1"))}
 }
 
 func (c *chains) start(steps int) *Flow { return c.startIn("q", steps) }
@@ -123,13 +124,13 @@ func TestABlockedFlowHoldsUpNoOtherAndGetsNoSecondPass(t *testing.T) {
 	}
 	close(release)
 	testkit.Eventually(t, "the blocked flow goes on", func() bool {
-		return c.client.Store().Redis.HLen(t.Context(), c.client.Store().Keys.Of("slow", "jobs")).Val() == 1
+		return store.Of(c.client).Redis.HLen(t.Context(), store.Of(c.client).Keys.Of("slow", "jobs")).Val() == 1
 	})
 }
 
 func TestFlowsThatAlwaysFailHoldUpNoOther(t *testing.T) {
 	c := newChains(t)
-	s := c.client.Store()
+	s := store.Of(c.client)
 	var damaged *Flow
 	for range 5 * passesAtOnce {
 		damaged = c.start(1)

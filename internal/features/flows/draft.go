@@ -96,7 +96,7 @@ func NewDraft(c *queue.Client, id string, retention time.Duration) (*Draft, erro
 	}
 	var uid [12]byte
 	_, _ = rand.Read(uid[:]) // never fails
-	d := &Draft{client: c, flow: record{store: c.Store()}}
+	d := &Draft{client: c, flow: record{store: store.Of(c)}}
 	d.flow.UID, d.flow.ID = hex.EncodeToString(uid[:]), id
 	d.flow.Retention = jobdata.Millis(max(cmp.Or(retention, flowrules.DefaultRetention), flowrules.MinRetention))
 	d.flow.ChoseRetention = retention != 0

@@ -32,7 +32,7 @@ func newRig(t *testing.T, jobs int) *rig {
 	t.Parallel()
 	server := redistest.Dedicated(t)
 	c := testkit.Must(queue.New(server.Client(t), queue.Options{}))
-	r := &rig{T: t, server: server, store: c.Store(), runner: NewRunner(c, nil), worker: testkit.Must(jobrun.NewSession(c.Store(), "n-1"))}
+	r := &rig{T: t, server: server, store: store.Of(c), runner: NewRunner(c, nil), worker: testkit.Must(jobrun.NewSession(store.Of(c), "n-1"))}
 	ctx, d := t.Context(), testkit.Must(NewDraft(c, "", 0))
 	request := queue.Request{Kind: "k", JobOptions: queue.JobOptions{Queue: "q"}}
 	testkit.Check(t, d.Step(ctx, Definition{Name: "batch", Request: request, Batch: true}))

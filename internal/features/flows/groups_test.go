@@ -12,6 +12,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/rules/flowrules"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -42,7 +43,7 @@ func newGroupRig(t *testing.T, parts ...part) *groupRig {
 	t.Parallel()
 	server := redistest.Dedicated(t)
 	c := testkit.Must(queue.New(server.Client(t), queue.Options{}))
-	r := &groupRig{rig{T: t, server: server, store: c.Store(), runner: NewRunner(c, nil), worker: testkit.Must(jobrun.NewSession(c.Store(), "n-1"))}, c}
+	r := &groupRig{rig{T: t, server: server, store: store.Of(c), runner: NewRunner(c, nil), worker: testkit.Must(jobrun.NewSession(store.Of(c), "n-1"))}, c}
 	ctx, d := t.Context(), testkit.Must(NewDraft(c, "order", 0))
 	for _, p := range parts {
 		testkit.Check(t, d.Step(ctx, Definition{Name: p.name, Request: queue.Request{Kind: "k", JobOptions: p.options}, Batch: true, After: p.after, When: p.when}))

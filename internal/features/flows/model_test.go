@@ -131,7 +131,7 @@ func (b *bench) run(t *testing.T, seed uint64, met map[string]int) string {
 	}
 	w.rerunning, w.undoing = b.withReruns, b.withUndo
 	w.client = must(queue.New(b.hooked, queue.Options{Patience: time.Nanosecond})) // the hook repeats calls
-	w.store = w.client.Store()
+	w.store = store.Of(w.client)
 	w.session = must(jobrun.NewSession(w.store, "worker"))
 	w.stepBytes, w.faults, w.stride = oneOf(w, 8, 1<<20, 1<<20), oneOf(w, 0, 1, 3), 1
 	w.victim, w.retention = oneOf(w, "", "", store.FlowsName, store.FlowsName, "a", "*"), oneOf(w, 10*time.Minute, time.Hour)

@@ -51,7 +51,7 @@ func (f *Flow) AdvancedAt() time.Time {
 // OldestRunning returns a page of the running flows, the oldest first. Pass 0 as after for the first page,
 // and then the returned next, which is 0 on the last page.
 func OldestRunning(ctx context.Context, c *queue.Client, after int64, limit int) (page []*Flow, next int64, err error) {
-	s := c.Store()
+	s := store.Of(c)
 	reply, err := s.Redis.ZRangeArgsWithScores(ctx, redis.ZRangeArgs{
 		Key: s.Keys.Flow("", "running"), Start: "(" + strconv.FormatInt(after, 10), Stop: "+inf", ByScore: true, Count: int64(limit),
 	}).Result()
@@ -68,7 +68,7 @@ func OldestRunning(ctx context.Context, c *queue.Client, after int64, limit int)
 
 // Failing returns the newest running flows that have a failed job.
 func Failing(ctx context.Context, c *queue.Client, limit int) ([]*Flow, error) {
-	s := c.Store()
+	s := store.Of(c)
 	uids, err := s.Redis.ZRangeArgs(ctx, redis.ZRangeArgs{Key: s.Keys.Flow("", "failing"), Start: 0, Stop: limit - 1, Rev: true}).Result()
 	return readRunning(ctx, c, uids, err)
 }
@@ -78,7 +78,7 @@ func RunningOf(ctx context.Context, c *queue.Client, ids []string) ([]*Flow, err
 	if len(ids) == 0 {
 		return nil, nil
 	}
-	uids, err := c.Store().Redis.HMGet(ctx, c.Store().Keys.Flow("", "ids"), ids...).Result()
+	uids, err := store.Of(c).Redis.HMGet(ctx, store.Of(c).Keys.Flow("", "ids"), ids...).Result()
 	return readRunning(ctx, c, store.Reply(uids).Strings(), err)
 }
 
@@ -89,7 +89,7 @@ func readRunning(ctx context.Context, c *queue.Client, uids []string, err error)
 	if err != nil {
 		return nil, store.WrapError("list flows", err)
 	}
-	s := c.Store()
+	s := store.Of(c)
 	pipe, reads := s.Pipeline(), make([]*redis.SliceCmd, len(uids))
 	for i, uid := range uids {
 		reads[i] = askRecord(ctx, s, pipe, uid)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -47,11 +48,11 @@ func TestManyAddedJobsNeedFewArguments(t *testing.T) {
 	must(0, d.Job(background, "a", nil))
 	f := must(d.Start(background))
 	must(runner.Settle(background))
-	job := must(must(jobrun.NewSession(c.Store(), "worker")).Fetch(background, queue.DefaultQueue, jobrun.Fetch{Want: 1})).Claims[0]
+	job := must(must(jobrun.NewSession(store.Of(c), "worker")).Fetch(background, queue.DefaultQueue, jobrun.Fetch{Want: 1})).Claims[0]
 	for range 1100 {
 		must(0, jobrun.AddJob(job, "a", []byte("A1 2 3 \x00")))
 	}
-	must(jobrun.SettleResumed(background, c.Store(), job.Queue, []*jobrun.Result{job.Settle("node", nil)}))
+	must(jobrun.SettleResumed(background, store.Of(c), job.Queue, []*jobrun.Result{job.Settle("node", nil)}))
 	must(runner.Settle(background))
 	if must(0, f.Refresh(background)); f.Steps[0].Jobs != 1101 || must(c.Queue(background, job.Queue)).Waiting != 1100 {
 		t.Errorf("%+v", f.Steps[0])

@@ -222,7 +222,7 @@ func (r *Runner) tidyOutdated(ctx context.Context) error {
 // omits the flows that it cannot read.
 func Resumed(ctx context.Context, c *queue.Client, uids []string) (all []*Flow) {
 	for _, uid := range uids {
-		if r, err := readRecord(ctx, c.Store(), uid); err == nil {
+		if r, err := readRecord(ctx, store.Of(c), uid); err == nil {
 			all = append(all, &Flow{Info: r.info(), client: c, record: r})
 		}
 	}

@@ -75,11 +75,11 @@ type Runner struct {
 // after a pass in which all calls succeeded. report may be nil.
 func NewRunner(c *queue.Client, report func(error)) *Runner {
 	large := largeAtOnce
-	if c.Store().Sentinel.Confirms() {
+	if store.Of(c).Sentinel.Confirms() {
 		large = largeIfConfirmed
 	}
 	r := &Runner{
-		client: c, store: c.Store(), report: report, senders: make(chan *sender, passesAtOnce), large: make(chan struct{}, large),
+		client: c, store: store.Of(c), report: report, senders: make(chan *sender, passesAtOnce), large: make(chan struct{}, large),
 		wake: make(chan struct{}, 1), poked: make(chan struct{}, 1), away: map[string]error{},
 	}
 	if report == nil {

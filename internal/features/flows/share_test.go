@@ -155,7 +155,7 @@ func TestAChangedOrDamagedFlowDoesNotAffectTheOthersInItsSave(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newChains(t)
-			s, all := c.client.Store(), []*Flow{c.start(1), c.start(1), c.start(1)}
+			s, all := store.Of(c.client), []*Flow{c.start(1), c.start(1), c.start(1)}
 			for _, f := range all {
 				testkit.Check(t, f.Refresh(t.Context()))
 			}
@@ -195,7 +195,7 @@ func TestAStepOfASmallFlowCostsFewCommands(t *testing.T) {
 		}
 		testkit.Must(c.worker.Fetch(t.Context(), "q", jobrun.Fetch{Settle: results}))
 	}
-	completed := rdb.ZCard(t.Context(), c.client.Store().Keys.Flow("", "completed")).Val()
+	completed := rdb.ZCard(t.Context(), store.Of(c.client).Keys.Flow("", "completed")).Val()
 	if each := float64(commands) / (count * steps); each > 21 || completed != count {
 		t.Errorf("%d flows have completed, and the sweeper has needed %.1f commands for a step", completed, each)
 	}

@@ -30,7 +30,7 @@ func newQuiet(t *testing.T, steps ...modelStep) *quiet {
 	b := newBench(t)
 	w := &world{random: rand.New(rand.NewPCG(1, 0)), redis: b.plain, now: 2e12, met: map[string]int{}, history: newHistory(), uid: "u", calm: true, stepBytes: 1 << 20, steps: steps}
 	b.world, w.client = w, must(queue.New(b.hooked, queue.Options{}))
-	w.store = w.client.Store()
+	w.store = store.Of(w.client)
 	w.session = must(jobrun.NewSession(w.store, "worker"))
 	w.start(background, nil)
 	return &quiet{w, t, NewRunner(w.client, nil), must(Get(background, w.client, "model"))}

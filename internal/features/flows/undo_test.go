@@ -27,7 +27,7 @@ func outageRig(t *testing.T, more ...part) *groupRig {
 
 func (r *groupRig) retryIDs(o queue.RetryOptions, ids ...string) {
 	r.Helper()
-	for i, result := range r.client.RetryWith(r.Context(), "q", ids, o) {
+	for i, result := range r.client.Retry(r.Context(), "q", ids, o) {
 		if result.Err != nil || result.ID != ids[i] {
 			r.Fatalf("the retry of %s returns %+v", ids[i], result)
 		}

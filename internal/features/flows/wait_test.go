@@ -10,6 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -57,7 +58,7 @@ func TestWaitersShareTheirRoundTripsAndReadOnlyStates(t *testing.T) {
 
 func TestAWaitEndsWithItsContextOrItsFlow(t *testing.T) {
 	c := newChains(t)
-	f, s := c.start(1), c.client.Store()
+	f, s := c.start(1), store.Of(c.client)
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
 	if err := f.Wait(ended); !errors.Is(err, context.Canceled) {

@@ -43,7 +43,7 @@ func (c *chains) crowdSets(members int, states ...string) {
 		others[i].Member = i
 	}
 	for _, state := range states {
-		testkit.Check(c, c.client.Store().Redis.ZAdd(c.Context(), c.client.Store().Keys.Of("q", state), others...).Err())
+		testkit.Check(c, store.Of(c.client).Redis.ZAdd(c.Context(), store.Of(c.client).Keys.Of("q", state), others...).Err())
 	}
 }
 
@@ -66,7 +66,7 @@ func TestWaitingFlowsCostFewCommands(t *testing.T) {
 			}
 			rdb, runner := c.server.Client(t), NewRunner(c.client, nil)
 			testkit.Must(runner.Settle(t.Context()))
-			first := rdb.ZRangeWithScores(t.Context(), c.client.Store().Keys.Flow("", "due"), 0, 0).Val()[0]
+			first := rdb.ZRangeWithScores(t.Context(), store.Of(c.client).Keys.Flow("", "due"), 0, 0).Val()[0]
 			if pause := time.Until(time.UnixMilli(int64(first.Score))); pause < time.Hour {
 				t.Errorf("a flow gets its next pass in %v", pause)
 			}
@@ -95,7 +95,7 @@ func TestTheWatchFindsEachUnannouncedEndAmongManyEndedJobs(t *testing.T) {
 			results := []*jobrun.Result{jobs[0].Settle("n", nil), jobs[1].Settle("n", jobrun.Discard(errors.New("no"))), jobs[2].Settle("n", nil)}
 			testkit.Must(c.client.Cancel(t.Context(), "q", jobs[2].ID))
 			testkit.Must(c.worker.Fetch(t.Context(), "q", jobrun.Fetch{Settle: results}))
-			testkit.Check(t, c.client.Store().Redis.HDel(t.Context(), c.client.Store().Keys.Of("q", "jobs"), jobs[3].ID).Err())
+			testkit.Check(t, store.Of(c.client).Redis.HDel(t.Context(), store.Of(c.client).Keys.Of("q", "jobs"), jobs[3].ID).Err())
 
 			var got, want []string
 			for _, job := range jobs[:4] {
@@ -132,7 +132,7 @@ func TestAScanReadsOnlyThePayloadsOfMissingJobs(t *testing.T) {
 		t.Errorf("a scan makes Redis send %d bytes for payloads of %d bytes", sent, jobs*size)
 	}
 
-	keys := c.client.Store().Keys
+	keys := store.Of(c.client).Keys
 	testkit.Check(t, rdb.Del(t.Context(), keys.Of("q", "jobs"), keys.Of("q", "fifo")).Err())
 	scan() // the payloads of a page are too large for one pass
 	bodies := rdb.HVals(t.Context(), keys.Of("q", "jobs")).Val()
@@ -211,7 +211,7 @@ func (w *walks) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 
 func TestANewSweeperAndAFailoverCheckSleepingFlowsAtOnce(t *testing.T) {
 	c := newChains(t)
-	f, rdb, keys := c.start(1), c.server.Client(t), c.client.Store().Keys
+	f, rdb, keys := c.start(1), c.server.Client(t), store.Of(c.client).Keys
 	testkit.Must(NewRunner(c.client, nil).Settle(t.Context()))
 	hook := &walks{beforeCall: func(context.Context, []redis.Cmder) {}}
 	rdb.AddHook(hook)

@@ -51,18 +51,18 @@ func Check(size int, wait time.Duration, calls int) error {
 
 // Options are the settings of a Handler.
 type Options struct {
-	Size func(first *queue.Claim) int // returns the size of the list that this job begins
-	Wait time.Duration                // how long a list waits for more jobs
+	Size func(first *jobrun.Claim) int // returns the size of the list that this job begins
+	Wait time.Duration                 // how long a list waits for more jobs
 
-	Turns func(*queue.Claim) int // optional: how many calls of retried jobs run at a time
+	Turns func(*jobrun.Claim) int // optional: how many calls of retried jobs run at a time
 
 	// Values returns the parent of a call's context. A job's context cannot be the parent, because middleware
 	// may have put the tenant or the span of that one job into it.
 	Values func() context.Context
 
-	Joined func()                             // optional: called when a job has joined a list that is not full yet
-	Short  func(first *queue.Claim, size int) // optional: called when a list did not reach its size in time
-	Warn   func(text string)                  // optional
+	Joined func()                              // optional: called when a job has joined a list that is not full yet
+	Short  func(first *jobrun.Claim, size int) // optional: called when a list did not reach its size in time
+	Warn   func(text string)                   // optional
 }
 
 // Handler collects the jobs of one kind.
@@ -97,7 +97,7 @@ type list[In any] struct {
 // member is one job in a list.
 type member[In any] struct {
 	ctx   context.Context
-	claim *queue.Claim
+	claim *jobrun.Claim
 	job   *queue.Job[In]
 	err   error
 	onEnd func(context.Context) // tells the call that ctx has ended; nil if the call has left this job out
@@ -112,10 +112,10 @@ func New[In any](kind queue.Kind[In], call func(context.Context, []*queue.Job[In
 	return &Handler[In]{kind: kind, call: call, o: o, open: map[bool]*list[In]{}}
 }
 
-// Handle is the queue.Handler of one job. It adds the job to a list, waits for the call, and returns the job's
+// Handle is the jobrun.Handler of one job. It adds the job to a list, waits for the call, and returns the job's
 // error. If that call leaves the job's outcome in doubt, Handle drops what the call has stored for the job, and
 // runs the job again in a call of its own, within the same attempt.
-func (h *Handler[In]) Handle(ctx context.Context, c *queue.Claim) error {
+func (h *Handler[In]) Handle(ctx context.Context, c *jobrun.Claim) error {
 	began := time.Now()
 	m, err := h.try(ctx, c, began, false)
 	if m == nil || !m.isInDoubt {
@@ -139,7 +139,7 @@ func (h *Handler[In]) warn(text string) {
 // If the job's context ends while the list is still filling, the job just leaves the list. Once the list is
 // closed, the handler may be working on the job, so try keeps waiting for the call. It stops waiting only if
 // the call still runs 2 s after the job's timeout: see leaveAt.
-func (h *Handler[In]) try(ctx context.Context, c *queue.Claim, began time.Time, isRepeat bool) (*member[In], error) {
+func (h *Handler[In]) try(ctx context.Context, c *jobrun.Claim, began time.Time, isRepeat bool) (*member[In], error) {
 	in, err := h.decode(c)
 	if err = cmp.Or(err, jobrun.CheckFields[In](c)); err != nil {
 		return nil, queue.Undecodable(err)
@@ -164,7 +164,7 @@ func (h *Handler[In]) try(ctx context.Context, c *queue.Claim, began time.Time, 
 
 // decode decodes the payload of a job. If the input type is []byte, it decodes a copy, because the handler
 // could change the bytes, and a second call of the same job must get the original payload.
-func (h *Handler[In]) decode(c *queue.Claim) (In, error) {
+func (h *Handler[In]) decode(c *jobrun.Claim) (In, error) {
 	if _, isRaw := any((*In)(nil)).(*[]byte); isRaw {
 		return h.kind.Decode(slices.Clone(c.Payload))
 	}
@@ -174,7 +174,7 @@ func (h *Handler[In]) decode(c *queue.Claim) (In, error) {
 // runsAlone reports whether a job gets a call of its own. That holds for a last attempt, so that another job's
 // error cannot make this job dead. It also holds for a suspect, which is a job that ran during two crashes and
 // may crash the process again.
-func runsAlone(c *queue.Claim) bool { return c.Attempt >= c.MaxAttempts || c.IsSuspect() }
+func runsAlone(c *jobrun.Claim) bool { return c.Attempt >= c.MaxAttempts || c.IsSuspect() }
 
 // join adds a job to a list and returns that list. It begins a new list if the job must run alone or no list is
 // filling, and it closes a list that is full. Jobs that need a turn (see turns.go) have their own, smaller
@@ -273,7 +273,7 @@ func (h *Handler[In]) closeLocked(l *list[In]) {
 
 // begin returns an empty list, and starts the goroutine that waits for the list to fill and then makes its
 // call. The call has its own goroutine, so that any member can stop waiting without ending the call.
-func (h *Handler[In]) begin(first *queue.Claim, size int, wait time.Duration, inTurn bool) *list[In] {
+func (h *Handler[In]) begin(first *jobrun.Claim, size int, wait time.Duration, inTurn bool) *list[In] {
 	l := &list[In]{
 		size: size, startAt: time.Now().Add(wait), timer: time.NewTimer(wait),
 		closed: make(chan struct{}), started: make(chan struct{}), returned: make(chan struct{}),
@@ -298,7 +298,7 @@ func (h *Handler[In]) begin(first *queue.Claim, size int, wait time.Duration, in
 
 // await waits until the call should start: the list is closed, its time is over, or the node drains or stops,
 // so that no more jobs will come. isLate is true only if the time is over.
-func (l *list[In]) await(first *queue.Claim) (isLate bool) {
+func (l *list[In]) await(first *jobrun.Claim) (isLate bool) {
 	for look := time.Tick(lookEvery); ; {
 		select {
 		case <-l.closed:

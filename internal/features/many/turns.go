@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/jobrun"
-	"github.com/kelpiehq/kelpie/queue"
 )
 
 // This file limits how many calls of retried jobs run at a time.
@@ -32,7 +31,7 @@ const noTurns = "retried jobs of this kind have waited for their turns for a min
 
 // needsTurn reports whether the call of a job must wait for a turn. That holds for the jobs that get small
 // calls: a retry in one of its last two attempts, and a suspect, which is a job that ran during two crashes.
-func needsTurn(c *queue.Claim) bool {
+func needsTurn(c *jobrun.Claim) bool {
 	isLateRetry := c.Attempt > 1 && c.Attempt >= c.MaxAttempts-1
 	return isLateRetry || c.IsSuspect()
 }
@@ -40,7 +39,7 @@ func needsTurn(c *queue.Claim) bool {
 // longestWait returns how long a job may wait in its worker slot before its call starts. The limit is a tenth
 // of the job's timeout, because the wait counts toward that timeout. For a job that expires, it is also at most
 // half the time until the expiry.
-func longestWait(c *queue.Claim) time.Duration {
+func longestWait(c *jobrun.Claim) time.Duration {
 	if left, expires := jobrun.ExpiresIn(c); expires {
 		return min(c.Timeout/waitShare, left/2)
 	}
@@ -94,7 +93,7 @@ func (h *Handler[In]) runInTurn(l *list[In]) {
 
 // takeTurn waits for a free turn, and reports whether it has taken one. It gives up after wait, when ctx ends,
 // or when the node drains or stops. A turn that is free at once is taken even then.
-func (h *Handler[In]) takeTurn(ctx context.Context, c *queue.Claim, wait time.Duration) bool {
+func (h *Handler[In]) takeTurn(ctx context.Context, c *jobrun.Claim, wait time.Duration) bool {
 	h.makeTurns.Do(func() { h.turns = make(chan struct{}, h.o.Turns(c)) })
 	select {
 	case h.turns <- struct{}{}:

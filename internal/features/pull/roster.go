@@ -11,7 +11,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
-	"github.com/kelpiehq/kelpie/queue"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 )
 
 // Operators want to see which pull workers are alive, and which queues and kinds they serve. But a pull worker does
@@ -139,7 +139,7 @@ func (r *Roster) Heard(worker string, ago time.Duration) {
 
 // Describe returns the live workers, grouped by the queues and kinds that they ask for, and forgets all other
 // workers. held must have one entry for each lease that the node watches.
-func (r *Roster) Describe(held []Held) (all []queue.PullWorkersInfo) {
+func (r *Roster) Describe(held []Held) (all []nodestore.PullWorkersInfo) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now, jobs := time.Now(), map[identity]int{}
@@ -169,8 +169,8 @@ func (r *Roster) Describe(held []Held) (all []queue.PullWorkersInfo) {
 	return all
 }
 
-func (w *listed) info(id identity, jobs int, now time.Time) queue.PullWorkerInfo {
-	info := queue.PullWorkerInfo{Name: id.name, Slots: w.slots, Jobs: jobs, AgentID: id.agentID, UnreportedFaults: w.agent.Faults}
+func (w *listed) info(id identity, jobs int, now time.Time) nodestore.PullWorkerInfo {
+	info := nodestore.PullWorkerInfo{Name: id.name, Slots: w.slots, Jobs: jobs, AgentID: id.agentID, UnreportedFaults: w.agent.Faults}
 	info.FormerHost, info.PresentHost = w.agent.Former, w.agent.Present
 	if blame.HostOf(id.name) == id.name {
 		info.Address = w.address
@@ -204,6 +204,6 @@ func (i interest) short() interest {
 	return i
 }
 
-func (i interest) info() queue.PullWorkersInfo {
-	return queue.PullWorkersInfo{Queues: strings.Fields(i.queues), Kinds: slices.Sorted(strings.FieldsSeq(i.kinds)), MoreKinds: i.moreKinds}
+func (i interest) info() nodestore.PullWorkersInfo {
+	return nodestore.PullWorkersInfo{Queues: strings.Fields(i.queues), Kinds: slices.Sorted(strings.FieldsSeq(i.kinds)), MoreKinds: i.moreKinds}
 }

@@ -8,9 +8,9 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
-	"github.com/kelpiehq/kelpie/queue"
 )
 
 // This file keeps the schedules of a node in force while that node is down, if its configuration file names no app.
@@ -31,7 +31,7 @@ type nodeFiles map[string]schedulestore.NodeFile
 
 // noteFiles brings s.apps.files up to date with the live nodes, and stores a change in Redis for the next sweeper.
 // It reads the sets of all these files, so that declaredByAbsentNodes needs no call.
-func (s *Scheduler) noteFiles(ctx context.Context, nodes []queue.NodeInfo) (err error) {
+func (s *Scheduler) noteFiles(ctx context.Context, nodes []nodestore.NodeInfo) (err error) {
 	a := &s.apps
 	if a.files == nil {
 		a.files, err = s.store.NodeFiles(ctx)
@@ -48,7 +48,7 @@ func (s *Scheduler) noteFiles(ctx context.Context, nodes []queue.NodeInfo) (err 
 	files := maps.Clone(live)
 	maps.Copy(files, absent)
 	for _, f := range files {
-		if _, err := s.readSets(ctx, []queue.NodeInfo{{ScheduleSet: f.Set}}); err != nil && !store.IsNil(err) {
+		if _, err := s.readSets(ctx, []nodestore.NodeInfo{{ScheduleSet: f.Set}}); err != nil && !store.IsNil(err) {
 			return err
 		}
 	}
@@ -69,8 +69,8 @@ func (s *Scheduler) noteFiles(ctx context.Context, nodes []queue.NodeInfo) (err 
 
 // split returns the files of the live nodes, and the remembered files of the other nodes. It leaves out an absent
 // node if a live node had the same set, and has another set now.
-func (known nodeFiles) split(nodes []queue.NodeInfo) (live, absent nodeFiles) {
-	newest := map[string]queue.NodeInfo{} // a killed node stays in the list for a while, beside its next session
+func (known nodeFiles) split(nodes []nodestore.NodeInfo) (live, absent nodeFiles) {
+	newest := map[string]nodestore.NodeInfo{} // a killed node stays in the list for a while, beside its next session
 	for _, n := range nodes {
 		name := jobdata.NodeName(n.Session)
 		if other, exists := newest[name]; isDescribed(n) && (!exists || n.Since.After(other.Since)) {

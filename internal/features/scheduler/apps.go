@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
-	"github.com/kelpiehq/kelpie/queue"
 )
 
 // This file keeps the stored schedules equal to the schedules that nodes declare in their configuration. The
@@ -79,7 +79,7 @@ func (s *Scheduler) deploy(ctx context.Context) (changed []string, err error) {
 		return nil, nil
 	}
 	a.checked = time.Now()
-	nodes, err := s.client.Nodes(ctx)
+	nodes, err := nodestore.Of(s.client).Nodes(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -130,7 +130,7 @@ func (s *Scheduler) deploy(ctx context.Context) (changed []string, err error) {
 
 // deleteUnusedSets deletes the sets that no live or absent node has declared for keepUnused. Otherwise each
 // deploy with other schedules would leave a set in Redis for ever. The schedules that were made from a set stay.
-func (s *Scheduler) deleteUnusedSets(ctx context.Context, nodes []queue.NodeInfo) (err error) {
+func (s *Scheduler) deleteUnusedSets(ctx context.Context, nodes []nodestore.NodeInfo) (err error) {
 	for _, n := range nodes {
 		if set := s.apps.sets[n.ScheduleSet]; set != nil {
 			set.used = time.Now()
@@ -152,7 +152,7 @@ func (s *Scheduler) deleteUnusedSets(ctx context.Context, nodes []queue.NodeInfo
 
 // setIDs joins the ids of the nodes' sets into one text, so that deploy can tell whether an app's deciders
 // declare other sets than before. Another node with the same set gives the same text.
-func setIDs(nodes []queue.NodeInfo) string {
+func setIDs(nodes []nodestore.NodeInfo) string {
 	var ids []string
 	for _, n := range nodes {
 		ids = append(ids, n.ScheduleSet)
@@ -163,9 +163,9 @@ func setIDs(nodes []queue.NodeInfo) string {
 // deciders returns, by app, the nodes whose sets are in force, the newest first. A named app has one decider,
 // its newest node, and a node of that app with another set causes a warning. The default app has one decider
 // for each different set, because its files may belong to unrelated hosts. deciders sorts nodes in place.
-func (s *Scheduler) deciders(nodes []queue.NodeInfo) map[string][]queue.NodeInfo {
+func (s *Scheduler) deciders(nodes []nodestore.NodeInfo) map[string][]nodestore.NodeInfo {
 	slices.SortStableFunc(nodes, NewestFirst)
-	all, seen := map[string][]queue.NodeInfo{}, map[string]bool{}
+	all, seen := map[string][]nodestore.NodeInfo{}, map[string]bool{}
 	for _, n := range nodes {
 		switch app := AppOf(n.App); {
 		case app == "" || seen[n.ScheduleSet]:
@@ -183,7 +183,7 @@ func (s *Scheduler) deciders(nodes []queue.NodeInfo) map[string][]queue.NodeInfo
 // NewestFirst orders nodes so that the node that decides the schedules and the limits of its app comes first.
 // The highest revision wins. Between equal revisions the id of the set decides, so that all callers choose
 // alike.
-func NewestFirst(a, b queue.NodeInfo) int {
+func NewestFirst(a, b nodestore.NodeInfo) int {
 	return cmp.Or(compareRevisions(b.Revision, a.Revision), cmp.Compare(b.ScheduleSet, a.ScheduleSet))
 }
 
@@ -212,7 +212,7 @@ func compareRevisions(a, b string) int {
 // change sets a schedule to what the node in the field by declares. If Cron is empty, it removes the schedule.
 type change struct {
 	schedulestore.ScheduleDefinition
-	by queue.NodeInfo
+	by nodestore.NodeInfo
 }
 
 // act returns the entry of the audit log for this change.
@@ -229,7 +229,7 @@ func (c change) act() store.DeclaredChange {
 //
 // A named app loses an undeclared schedule at once. In the default app, the schedule goes on if an absent node
 // has declared it. Otherwise Judge decides, and unless its verdict is Keep, plan stops the schedule from firing.
-func (s *Scheduler) plan(ctx context.Context, deciders, nodes []queue.NodeInfo) (changes []change, final bool, err error) {
+func (s *Scheduler) plan(ctx context.Context, deciders, nodes []nodestore.NodeInfo) (changes []change, final bool, err error) {
 	if complete, err := s.readSets(ctx, deciders); !complete {
 		return nil, false, err
 	}
@@ -263,7 +263,7 @@ func (s *Scheduler) plan(ctx context.Context, deciders, nodes []queue.NodeInfo) 
 // pause.
 //
 // handOvers ignores a set that cannot be read, because plan reports that error.
-func (s *Scheduler) handOvers(ctx context.Context, all map[string][]queue.NodeInfo) (moved []change) {
+func (s *Scheduler) handOvers(ctx context.Context, all map[string][]nodestore.NodeInfo) (moved []change) {
 	if complete, _ := s.readSets(ctx, all[DefaultApp]); !complete {
 		return nil
 	}
@@ -289,7 +289,7 @@ func (s *Scheduler) handOvers(ctx context.Context, all map[string][]queue.NodeIn
 // readSets reads the sets of the given nodes into the cache, unless they are there already. complete is false
 // after an error, or if a node has not stored its set yet. The caller must then change nothing, because the
 // schedules of the missing set would look undeclared.
-func (s *Scheduler) readSets(ctx context.Context, nodes []queue.NodeInfo) (complete bool, err error) {
+func (s *Scheduler) readSets(ctx context.Context, nodes []nodestore.NodeInfo) (complete bool, err error) {
 	for _, n := range nodes {
 		set := s.apps.sets[n.ScheduleSet]
 		if set == nil {
@@ -309,7 +309,7 @@ func (s *Scheduler) readSets(ctx context.Context, nodes []queue.NodeInfo) (compl
 // differences compares the stored schedules of an app with the sets of its deciders, which readSets must have
 // read. removed lists the schedules that no decider declares, and changed lists the new and the altered
 // schedules. A name that another app or a client owns stays with that owner, and causes a warning.
-func (s *Scheduler) differences(deciders []queue.NodeInfo) (removed, changed []change) {
+func (s *Scheduler) differences(deciders []nodestore.NodeInfo) (removed, changed []change) {
 	app, wanted := AppOf(deciders[0].App), map[string]bool{}
 	for _, n := range deciders {
 		for _, d := range s.apps.sets[n.ScheduleSet].schedules {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -30,7 +31,7 @@ func (w *world) startWith(name, app, revision string, all ...schedulestore.Sched
 	w.must(w.store.DeclareSet(w.t.Context(), set))
 	now, err := w.store.Now(w.t.Context())
 	w.must(err)
-	info, err := json.Marshal(queue.NodeInfo{App: app, Revision: revision, ScheduleSet: set.ID, Since: now})
+	info, err := json.Marshal(nodestore.NodeInfo{App: app, Revision: revision, ScheduleSet: set.ID, Since: now})
 	w.must(err)
 	session := fmt.Sprint(name, "-", rand.Uint32())
 	beat := func(bye bool) {
@@ -121,17 +122,17 @@ func TestAStoredExpressionOfAWSKeepsWorkingWithAWarning(t *testing.T) {
 	d, err := aws.Definition()
 	w.must(err)
 	sync := Sync{App: "shop", Revision: "1", Schedules: []schedulestore.ScheduleDefinition{d}, Check: func(schedulestore.ScheduleRecord) error { return nil }}
-	_, err = sync.Apply(t.Context(), w.client.Store())
+	_, err = sync.Apply(t.Context(), store.Of(w.client))
 	w.want("a sync of the new schedule is refused", errors.Is(err, queue.ErrBadInput), true)
 	w.want("setting it is refused", errors.Is(w.client.SetSchedule(t.Context(), aws), queue.ErrBadInput), true)
 
-	w.must(schedulestore.Of(w.client.Store()).ChangeSchedule(t.Context(), aws.Name, func(r *schedulestore.ScheduleRecord, now int64) error {
+	w.must(schedulestore.Of(w.client).ChangeSchedule(t.Context(), aws.Name, func(r *schedulestore.ScheduleRecord, now int64) error {
 		r.Define(d, "", "", now) // as an earlier release has stored it
 		return nil
 	}))
 	aws.Job.MaxAttempts = 2
 	w.set(aws)
-	_, err = sync.Apply(t.Context(), w.client.Store())
+	_, err = sync.Apply(t.Context(), store.Of(w.client))
 	w.must(err)
 	aws.Cron = "0 3 * * ? *"
 	w.want("another such expression is refused", errors.Is(w.client.SetSchedule(t.Context(), aws), queue.ErrBadInput), true)

@@ -15,6 +15,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/rules/cron"
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -58,7 +59,7 @@ func PlanMissed(ctx context.Context, client *queue.Client, name string, within T
 	if err != nil || len(s.Gaps) == 0 {
 		return c, err
 	}
-	c.record, err = schedulestore.Of(client.Store()).Schedule(ctx, name)
+	c.record, err = schedulestore.Of(client).Schedule(ctx, name)
 	if err != nil {
 		return c, store.WrapError("read schedule "+name, err)
 	}
@@ -83,7 +84,7 @@ func PlanMissed(ctx context.Context, client *queue.Client, name string, within T
 	if err != nil {
 		return c, err
 	}
-	live, err := client.Nodes(ctx)
+	live, err := nodestore.Of(client).Nodes(ctx)
 	return c, cmp.Or(err, CheckCatchUp(&s, live))
 }
 
@@ -110,7 +111,7 @@ func (c *CatchUp) add(times *cron.Expression, gap queue.ScheduleGap, within Tick
 }
 
 // CheckCatchUp returns queue.ErrWrongState if the missed ticks of a schedule must wait. live are the live nodes.
-func CheckCatchUp(s *queue.ScheduleInfo, live []queue.NodeInfo) error {
+func CheckCatchUp(s *queue.ScheduleInfo, live []nodestore.NodeInfo) error {
 	// One request at a time keeps the ticks in order, and limits the jobs that a very long gap can add.
 	isOpenCatchUp := func(run queue.ScheduleRun) bool {
 		isOpen := run.State == queue.Waiting || run.State == queue.Delayed || run.State == queue.Active
@@ -132,7 +133,7 @@ func RunMissed(ctx context.Context, client *queue.Client, name string, within Ti
 	if err != nil || len(c.Runs) == 0 {
 		return CatchUp{}, err
 	}
-	if err := client.Store().Register(ctx, c.Queue()); err != nil {
+	if err := store.Of(client).Register(ctx, c.Queue()); err != nil {
 		return CatchUp{}, err
 	}
 	results, err := c.fire(ctx, client)
@@ -155,7 +156,7 @@ func RunMissed(ctx context.Context, client *queue.Client, name string, within Ti
 // fire sends the ticks to Redis. Redis blocks them if the last job has expired but still waits. Such a job will
 // never run, so fire cancels it and sends the ticks again.
 func (c CatchUp) fire(ctx context.Context, client *queue.Client) ([]schedulestore.TickResult, error) {
-	schedules := schedulestore.Of(client.Store())
+	schedules := schedulestore.Of(client)
 	results, err := schedules.Fire(ctx, c.Queue(), schedulestore.ManualRun, c.ticks)
 	at := slices.IndexFunc(results, func(r schedulestore.TickResult) bool { return r.Outcome == schedulestore.TickBlocked })
 	if at < 0 {

@@ -10,6 +10,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/internal/rules/lateness"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -24,21 +25,21 @@ import (
 
 // HasAgent reports whether an agent has asked one of the live nodes for the jobs of this crontab entry in the
 // last minutes.
-func HasAgent(s *queue.ScheduleInfo, live []queue.NodeInfo) bool {
-	return slices.ContainsFunc(live, func(n queue.NodeInfo) bool { return slices.Contains(n.Pulled[s.Job.Queue], s.Job.Kind) })
+func HasAgent(s *queue.ScheduleInfo, live []nodestore.NodeInfo) bool {
+	return slices.ContainsFunc(live, func(n nodestore.NodeInfo) bool { return slices.Contains(n.Pulled[s.Job.Queue], s.Job.Kind) })
 }
 
 // IsAway reports whether a host's crontab entry is late (it has missed the deadline of its option expect) or has
 // a waiting run, while the host does not ask for its jobs. The gap of such an entry is not known yet, because
 // the host may be cut off and running the entry by itself.
-func IsAway(s *queue.ScheduleInfo, live []queue.NodeInfo) bool {
+func IsAway(s *queue.ScheduleInfo, live []nodestore.NodeInfo) bool {
 	owesRun := s.LateCause != "" || !s.Watch.WaitingSince.IsZero()
 	return owesRun && !s.Paused && cronqueue.Host(s.Job.Queue) != "" && !HasAgent(s, live)
 }
 
 // IsUnserved reports whether the host of a crontab entry has been away for longer than a reboot takes: the
 // entry is late already, or its run has waited for more than five minutes.
-func IsUnserved(s *queue.ScheduleInfo, live []queue.NodeInfo, now time.Time) bool {
+func IsUnserved(s *queue.ScheduleInfo, live []nodestore.NodeInfo, now time.Time) bool {
 	hasWaitedTooLong := s.LateCause != "" || now.Sub(s.Watch.WaitingSince) > lateness.Unserved
 	return IsAway(s, live) && hasWaitedTooLong
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/rules/lateness"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -196,7 +197,7 @@ func TestTheMetricsWaitForTheReportOfAHost(t *testing.T) {
 		{7 * time.Minute, true, 0, false},
 		{7*time.Minute + lateness.ForReports, true, 1, true},
 	} {
-		c.nodes = []queue.NodeInfo{{Heartbeat: noon.Add(tt.after)}}
+		c.nodes = []nodestore.NodeInfo{{Heartbeat: noon.Add(tt.after)}}
 		if tt.hasAgent {
 			c.nodes[0].Pulled = map[string][]string{s.Job.Queue: {"a"}}
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -99,7 +100,7 @@ func TestAReloadBeginsARollout(t *testing.T) {
 	var c Checker
 	d, _ := minutely("a").Definition()
 	c.sets = map[string][]schedulestore.ScheduleDefinition{"old": {d}}
-	nodes := []queue.NodeInfo{{App: "shop", Revision: "1", ScheduleSet: "old"}, {App: "shop", Revision: "2", ScheduleSet: "new", SchedulesSince: noon}}
+	nodes := []nodestore.NodeInfo{{App: "shop", Revision: "1", ScheduleSet: "old"}, {App: "shop", Revision: "2", ScheduleSet: "new", SchedulesSince: noon}}
 	if got := c.Problems(nil, nodes, noon.Add(time.Minute)); len(got) != 1 || !got[0].Early {
 		t.Errorf("got %+v", got)
 	}
@@ -130,12 +131,12 @@ func TestAScheduleWithoutItsAppIsAProblem(t *testing.T) {
 
 func TestAWatcherAllowsForARestartAndANewSweeper(t *testing.T) {
 	var c Checker
-	all, other := []queue.ScheduleInfo{{Schedule: minutely("a"), App: "shop", Overdue: time.Hour}}, queue.NodeInfo{Sweeper: true, Since: noon}
-	c.Problems(all, []queue.NodeInfo{other, {App: "shop"}}, noon)
-	if got := c.Problems(all, []queue.NodeInfo{other}, noon.Add(time.Minute)); len(got) > 0 {
+	all, other := []queue.ScheduleInfo{{Schedule: minutely("a"), App: "shop", Overdue: time.Hour}}, nodestore.NodeInfo{Sweeper: true, Since: noon}
+	c.Problems(all, []nodestore.NodeInfo{other, {App: "shop"}}, noon)
+	if got := c.Problems(all, []nodestore.NodeInfo{other}, noon.Add(time.Minute)); len(got) > 0 {
 		t.Errorf("within a minute: %+v", got)
 	}
-	if got := c.Problems(all, []queue.NodeInfo{other}, noon.Add(2*time.Minute)); !strings.Contains(fmt.Sprint(got), "is overdue") {
+	if got := c.Problems(all, []nodestore.NodeInfo{other}, noon.Add(2*time.Minute)); !strings.Contains(fmt.Sprint(got), "is overdue") {
 		t.Errorf("later: %+v", got)
 	}
 }

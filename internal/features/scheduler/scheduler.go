@@ -84,7 +84,7 @@ func New(c *queue.Client, log zerolog.Logger, count *Counters) *Scheduler {
 	count.Overdue.Store(0)
 	count.InUse.Store(false)
 	return &Scheduler{
-		client: c, store: schedulestore.Of(c.Store()), log: log, count: count,
+		client: c, store: schedulestore.Of(c), log: log, count: count,
 		records: map[string]schedulestore.ScheduleRecord{}, served: map[string]time.Time{}, warned: map[string]bool{},
 	}
 }

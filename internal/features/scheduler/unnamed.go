@@ -9,8 +9,8 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
-	"github.com/kelpiehq/kelpie/queue"
 )
 
 // This file handles configuration files that declare schedules or limits but name no app. Two such files may be
@@ -51,8 +51,8 @@ func AppOf(name string) string {
 func IsUnnamed(app string) bool { return AppOf(app) == DefaultApp }
 
 // NodesOf returns the nodes of an app, the newest first.
-func NodesOf(app string, nodes []queue.NodeInfo) []queue.NodeInfo {
-	own := slices.DeleteFunc(slices.Clone(nodes), func(n queue.NodeInfo) bool { return AppOf(n.App) != AppOf(app) })
+func NodesOf(app string, nodes []nodestore.NodeInfo) []nodestore.NodeInfo {
+	own := slices.DeleteFunc(slices.Clone(nodes), func(n nodestore.NodeInfo) bool { return AppOf(n.App) != AppOf(app) })
 	slices.SortStableFunc(own, NewestFirst)
 	return own
 }
@@ -60,7 +60,7 @@ func NodesOf(app string, nodes []queue.NodeInfo) []queue.NodeInfo {
 // FilesDiffer returns a warning if self and another node both name no app, and declare different schedules or
 // limits. Otherwise it returns "". Such a setup is risky, because a node that is down for longer than GraceTime
 // can lose its limits, and after a day its schedules.
-func FilesDiffer(self queue.NodeInfo, nodes []queue.NodeInfo) string {
+func FilesDiffer(self nodestore.NodeInfo, nodes []nodestore.NodeInfo) string {
 	for _, n := range nodes {
 		same := n.ScheduleSet == self.ScheduleSet && maps.EqualFunc(n.Limits, self.Limits, maps.Equal)
 		if IsUnnamed(self.App) && IsUnnamed(n.App) && n.Name != self.Name && !same {
@@ -87,14 +87,14 @@ const (
 // Redis does not know what a stopped node has declared. So removals wait while any node has left within
 // GraceTime and is not back under its name. They never wait for longer than GraceTime after since, because in a
 // cluster whose nodes come and go all the time, some node has always just left.
-func Judge(ctx context.Context, s *store.Store, nodes []queue.NodeInfo, since time.Time) (map[string]Verdict, error) {
+func Judge(ctx context.Context, s *store.Store, nodes []nodestore.NodeInfo, since time.Time) (map[string]Verdict, error) {
 	left, err := lastDeparture(ctx, s, nodes)
 	if err != nil || left.IsZero() {
 		return nil, err
 	}
 	now, own := ClockOf(nodes), NodesOf(DefaultApp, nodes)
 	isRecent := func(t time.Time) bool { return now.Sub(t) < GraceTime }
-	allRestarted := !slices.ContainsFunc(own, func(n queue.NodeInfo) bool { return !isRecent(n.Since) })
+	allRestarted := !slices.ContainsFunc(own, func(n nodestore.NodeInfo) bool { return !isRecent(n.Since) })
 	// After an outage of all nodes, the departures are old, but the first node that starts must wait for the others.
 	mayComeBack := isRecent(left) || allRestarted
 	verdict := Remove
@@ -111,7 +111,7 @@ func Judge(ctx context.Context, s *store.Store, nodes []queue.NodeInfo, since ti
 // lastDeparture returns the latest time at which a node left that has not come back under its name, or the zero
 // time. Redis remembers a stopped node for at least a day. A node counts as back only when it has stored its
 // description, because its declarations are unknown until then.
-func lastDeparture(ctx context.Context, s *store.Store, nodes []queue.NodeInfo) (last time.Time, err error) {
+func lastDeparture(ctx context.Context, s *store.Store, nodes []nodestore.NodeInfo) (last time.Time, err error) {
 	_, ended, err := sweepstore.Of(s).Sessions(ctx)
 	back := map[string]bool{}
 	for _, n := range nodes {
@@ -128,21 +128,21 @@ func lastDeparture(ctx context.Context, s *store.Store, nodes []queue.NodeInfo) 
 }
 
 // isDescribed reports whether a node has stored its description.
-func isDescribed(n queue.NodeInfo) bool { return n.App != "" || n.Queues != nil }
+func isDescribed(n nodestore.NodeInfo) bool { return n.App != "" || n.Queues != nil }
 
 // ClockOf returns the time at which the nodes were listed, by the clock of Redis, without a further call.
 // Without nodes it returns the local time.
-func ClockOf(nodes []queue.NodeInfo) time.Time {
+func ClockOf(nodes []nodestore.NodeInfo) time.Time {
 	if len(nodes) == 0 {
 		return time.Now()
 	}
 	// Use the oldest heartbeat, because a newer one may lie ahead of the clock.
-	oldest := slices.MinFunc(nodes, func(a, b queue.NodeInfo) int { return a.Heartbeat.Compare(b.Heartbeat) })
+	oldest := slices.MinFunc(nodes, func(a, b nodestore.NodeInfo) int { return a.Heartbeat.Compare(b.Heartbeat) })
 	return oldest.Heartbeat.Add(oldest.HeartbeatAge)
 }
 
 // ChangeBy describes a change that the declarations of a node have caused, for the audit log.
-func ChangeBy(n queue.NodeInfo, what, q, target, detail string) store.DeclaredChange {
+func ChangeBy(n nodestore.NodeInfo, what, q, target, detail string) store.DeclaredChange {
 	detail = fmt.Sprintf("%s; app %s, revision %s", detail, AppOf(n.App), n.Revision)
 	return store.DeclaredChange{Node: n.Name, What: what, Queue: q, Target: target, Detail: detail}
 }

@@ -73,7 +73,7 @@ func TestAPreparedQueueHasTheKeysOfRealWork(t *testing.T) {
 	var got []string
 	defer func() { t.Logf("prepared: %q\nreal: %q", want, got) }()
 	redistest.Eventually(t, "the node has reported its waits, and both queues look the same", func() bool {
-		_ = historystore.Of(client.Store()).Fold(ctx, []string{"q"}, time.Now().Add(time.Minute)) // the next round repeats it
+		_ = historystore.Of(client).Fold(ctx, []string{"q"}, time.Now().Add(time.Minute)) // the next round repeats it
 		got = shapeOf(t, rdb, "real")
 		return slices.Equal(got, want)
 	})

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -48,7 +49,7 @@ func (r *round) forEach(ctx context.Context, queues []string, change func(contex
 	if r.other != nil {
 		return nil // another system needs no pause, because its workers take no job before begin
 	}
-	if err := r.ops.Store().Register(ctx, queues...); err != nil {
+	if err := store.Of(r.ops).Register(ctx, queues...); err != nil {
 		return err
 	}
 	todo := make(chan string, len(queues))
@@ -104,7 +105,7 @@ func (r *round) setGrouped(ctx context.Context, queues []string, on bool) error 
 		return nil
 	}
 	return r.forEach(ctx, queues, func(ctx context.Context, q string) error {
-		s := r.ops.Store()
+		s := store.Of(r.ops)
 		if on {
 			return s.Redis.HSet(ctx, s.Key(q, "meta"), "grouped", "1").Err()
 		}

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kelpiehq/kelpie/queue"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 )
 
 func TestTheMedianIsTheMiddle(t *testing.T) {
@@ -168,21 +168,21 @@ func TestTwoComparisonsBoundTheClock(t *testing.T) {
 
 func TestTogetherMeansAllKnowEachOther(t *testing.T) {
 	t.Parallel()
-	a := queue.NodeInfo{Workers: 1, Members: []string{"a", "b"}, Sweeper: true}
-	b := queue.NodeInfo{Workers: 1, Members: []string{"b"}}
+	a := nodestore.NodeInfo{Workers: 1, Members: []string{"a", "b"}, Sweeper: true}
+	b := nodestore.NodeInfo{Workers: 1, Members: []string{"b"}}
 	for name, tt := range map[string]struct {
-		nodes  []queue.NodeInfo
+		nodes  []nodestore.NodeInfo
 		count  int
 		gossip bool
 		want   bool
 	}{
-		"two of two without gossip":       {[]queue.NodeInfo{a, b}, 2, false, true},
-		"one of two":                      {[]queue.NodeInfo{a}, 2, false, false},
-		"one does not see the other yet":  {[]queue.NodeInfo{a, b}, 2, true, false},
-		"both see both":                   {[]queue.NodeInfo{a, {Workers: 1, Members: a.Members}}, 2, true, true},
-		"one has not described itself":    {[]queue.NodeInfo{a, {}}, 2, false, false},
-		"nobody sweeps yet":               {[]queue.NodeInfo{b, b}, 2, false, false},
-		"there is one more than expected": {[]queue.NodeInfo{a, b, b}, 2, false, false},
+		"two of two without gossip":       {[]nodestore.NodeInfo{a, b}, 2, false, true},
+		"one of two":                      {[]nodestore.NodeInfo{a}, 2, false, false},
+		"one does not see the other yet":  {[]nodestore.NodeInfo{a, b}, 2, true, false},
+		"both see both":                   {[]nodestore.NodeInfo{a, {Workers: 1, Members: a.Members}}, 2, true, true},
+		"one has not described itself":    {[]nodestore.NodeInfo{a, {}}, 2, false, false},
+		"nobody sweeps yet":               {[]nodestore.NodeInfo{b, b}, 2, false, false},
+		"there is one more than expected": {[]nodestore.NodeInfo{a, b, b}, 2, false, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if got := together(tt.nodes, tt.count, tt.gossip); got != tt.want {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
+
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -83,7 +84,7 @@ func (r *round) pickups(ctx context.Context, w *stopwatch, queues []string, time
 // lateness measures how late delayed jobs start.
 func lateness(ctx context.Context, r *round) ([]outcome, error) {
 	queues, jobs := r.queues(), r.o.Samples
-	if err := r.ops.Store().Register(ctx, queues...); err != nil {
+	if err := store.Of(r.ops).Register(ctx, queues...); err != nil {
 		return nil, err
 	}
 	inAYear := func(n int) queue.JobOptions {
@@ -176,7 +177,7 @@ func (r *round) unfinished(ctx context.Context, queues []string) (n int, err err
 	if r.other != nil {
 		return r.other.Unfinished(ctx)
 	}
-	all, err := r.ops.Store().Describe(ctx, queues...)
+	all, err := store.Of(r.ops).Describe(ctx, queues...)
 	for _, q := range all {
 		n += int(q.Delayed)
 	}
@@ -197,9 +198,9 @@ func (r *round) compareClocks(ctx context.Context, queues []string) (clocks []cl
 	}
 	known := map[*store.ServerClock]clock{}
 	for _, q := range queues {
-		server := r.ops.Store().ClockOf(q)
+		server := store.Of(r.ops).ClockOf(q)
 		if _, ok := known[server]; !ok {
-			if known[server], err = compareClock(ctx, r.ops.Store(), q); err != nil {
+			if known[server], err = compareClock(ctx, store.Of(r.ops), q); err != nil {
 				return nil, err
 			}
 		}

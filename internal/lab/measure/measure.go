@@ -67,6 +67,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/process"
 	"github.com/kelpiehq/kelpie/internal/lab/aged"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -303,7 +304,7 @@ func (r *round) count(jobs int) int {
 }
 
 // queues names the queues of a measure.
-func (r *round) queues() []string { return spreadQueues(r.ops.Store(), r.o.Queues, r.masters) }
+func (r *round) queues() []string { return spreadQueues(store.Of(r.ops), r.o.Queues, r.masters) }
 
 // concurrently calls do in n goroutines, and waits for them. The first error cancels the context of the other
 // calls, and is returned.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -64,16 +65,16 @@ type memoryRun struct {
 	l       *ledger
 	empty   float64 // the memory of Redis before the jobs were enqueued
 	session *jobrun.Session
-	claims  []*queue.Claim
+	claims  []*jobrun.Claim
 }
 
 func (r *round) fillMemory(ctx context.Context, o queue.JobOptions) (*memoryRun, error) {
-	session, err := jobrun.NewSession(r.ops.Store(), "memory-"+nonce())
+	session, err := jobrun.NewSession(store.Of(r.ops), "memory-"+nonce())
 	if err != nil {
 		return nil, err
 	}
 	m := &memoryRun{round: r, l: newLedger(r.o.Jobs), session: session}
-	if err := r.ops.Store().Register(ctx, "q0"); err != nil {
+	if err := store.Of(r.ops).Register(ctx, "q0"); err != nil {
 		return nil, err
 	}
 	now, err := r.calm(ctx)

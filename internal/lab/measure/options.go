@@ -10,6 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/store/redisurl"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -118,7 +120,7 @@ func nonce() string { return fmt.Sprintf("%016x", rand.Uint64()) }
 
 // check returns one error that lists all invalid options. Call withDefaults first.
 func (o Options) check() error {
-	faults := []error{queue.CheckURL(o.Redis), queue.CheckName("prefix", o.Prefix)}
+	faults := []error{redisurl.CheckURL(o.Redis), jobdata.CheckName("prefix", o.Prefix)}
 	add := func(err error) { faults = append(faults, err) }
 	for _, m := range o.Measures {
 		if !slices.ContainsFunc(known, func(one definition) bool { return one.Name == m }) {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/redisurl"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -178,7 +179,7 @@ func (b *bench) calm(ctx context.Context) (reading, error) {
 
 // describe returns the version and the settings of the Redis that is measured.
 func describe(ctx context.Context, rdb store.Conn, jobs *queue.Client, address string) (Server, error) {
-	s, err := jobs.Store().Server(ctx)
+	s, err := store.Of(jobs).Server(ctx)
 	if err != nil {
 		return Server{}, err
 	}
@@ -191,7 +192,7 @@ func describe(ctx context.Context, rdb store.Conn, jobs *queue.Client, address s
 	}
 	out.Save = rdb.ConfigGet(ctx, "save").Val()["save"] // empty where CONFIG is not allowed
 	out.IOThreads, _ = strconv.Atoi(rdb.ConfigGet(ctx, "io-threads").Val()["io-threads"])
-	if cluster := jobs.Store().Cluster; cluster != nil {
+	if cluster := store.Of(jobs).Cluster; cluster != nil {
 		masters, err := cluster.Masters(ctx)
 		out.Masters = len(masters)
 		return out, err
@@ -201,7 +202,7 @@ func describe(ctx context.Context, rdb store.Conn, jobs *queue.Client, address s
 
 // sameHost reports whether an address is on this machine.
 func sameHost(address string) bool {
-	network, addrs, err := queue.Endpoints(address)
+	network, addrs, err := redisurl.Endpoints(address)
 	if err != nil || network == "unix" {
 		return err == nil
 	}

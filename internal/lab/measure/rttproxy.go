@@ -16,7 +16,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/internal/basics/precisetimer"
-	"github.com/kelpiehq/kelpie/queue"
+	"github.com/kelpiehq/kelpie/internal/store/redisurl"
 )
 
 // rttProxy makes a nearby Redis look distant. A bench often runs against a Redis on the same machine, whereas in
@@ -35,7 +35,7 @@ type rttProxy struct {
 
 // newRTTProxy returns a proxy that listens on a free port. It forwards connections only after run is called.
 func newRTTProxy(address string, delay time.Duration) (*rttProxy, error) {
-	network, addrs, err := queue.Endpoints(address)
+	network, addrs, err := redisurl.Endpoints(address)
 	if err != nil {
 		return nil, err
 	}

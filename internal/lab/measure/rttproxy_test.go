@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/store/redisurl"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -116,7 +117,7 @@ func TestTheAddressLeadsThroughTheWay(t *testing.T) {
 			if err != nil || got != tt.want {
 				t.Errorf("through = %q, %v, want %q", got, err, tt.want)
 			}
-			if err := queue.CheckURL(got); err != nil {
+			if err := redisurl.CheckURL(got); err != nil {
 				t.Errorf("%q: %v", got, err)
 			}
 		})

@@ -71,7 +71,7 @@ func limit(ctx context.Context, r *round) ([]outcome, error) {
 
 // scripts runs the script for n jobs in one pipeline.
 func (r *round) scripts(ctx context.Context, from, n int) error {
-	keys := []string{r.ops.Store().Key("limit", "z"), r.ops.Store().Key("limit", "h"), r.ops.Store().Key("limit", "l")}
+	keys := []string{store.Of(r.ops).Key("limit", "z"), store.Of(r.ops).Key("limit", "h"), store.Of(r.ops).Key("limit", "l")}
 	payload := strings.Repeat("x", r.o.Payload)
 	_, err := r.wire.Pipelined(ctx, func(p redis.Pipeliner) error {
 		for i := from; i < from+n; i++ {
@@ -143,7 +143,7 @@ func (r *round) enqueue(ctx context.Context, label string, jobs, callers, each i
 	if err := r.fill(ctx, l, 0, r.o.Backlog, spread(queues, queue.JobOptions{})); err != nil {
 		return nil, err
 	}
-	if err := r.ops.Store().Register(ctx, queues...); err != nil {
+	if err := store.Of(r.ops).Register(ctx, queues...); err != nil {
 		return nil, err
 	}
 	o, err := r.throughput(ctx, "enqueue", jobs, callers, each, func() sender {
@@ -305,7 +305,7 @@ func (r *round) completed(ctx context.Context, queues []string, jobs int) (n int
 		left, err := r.other.Unfinished(ctx)
 		return jobs - left, err
 	}
-	all, err := r.ops.Store().Describe(ctx, queues...)
+	all, err := store.Of(r.ops).Describe(ctx, queues...)
 	for _, q := range all {
 		n += int(q.Totals.Completed)
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/kelpiehq/kelpie/chaos/process"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -137,7 +138,7 @@ func (r *round) waitForNodes(ctx context.Context, nodes int, gossip bool) error 
 	ctx, cancel := context.WithTimeoutCause(ctx, patience, fmt.Errorf("%d nodes were not together within %v", nodes, patience))
 	defer cancel()
 	for {
-		all, err := r.ops.Nodes(ctx)
+		all, err := nodestore.Of(r.ops).Nodes(ctx)
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
@@ -153,7 +154,7 @@ func (r *round) waitForNodes(ctx context.Context, nodes int, gossip bool) error 
 	}
 }
 
-func together(all []queue.NodeInfo, nodes int, gossip bool) bool {
+func together(all []nodestore.NodeInfo, nodes int, gossip bool) bool {
 	found, sweeper := 0, false
 	for _, n := range all {
 		if n.Workers > 0 && (!gossip || len(n.Members) >= nodes) {

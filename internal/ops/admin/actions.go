@@ -15,6 +15,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/limits"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/lock"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -127,17 +128,17 @@ func (o Operator) LimitGroup(ctx context.Context, q, group string, l queue.Group
 	return o.finish(ctx, o.Client.Groups(q).Limit(ctx, group, l), entry)
 }
 
-func (o Operator) DrainNodes(ctx context.Context, nodes []queue.NodeInfo) error {
-	return o.tellNodes(ctx, nodes, store.ActionDrain, o.Client.DrainNodes)
+func (o Operator) DrainNodes(ctx context.Context, nodes []nodestore.NodeInfo) error {
+	return o.tellNodes(ctx, nodes, store.ActionDrain, nodestore.Of(o.Client).DrainNodes)
 }
 
-func (o Operator) ResumeNodes(ctx context.Context, nodes []queue.NodeInfo) error {
-	return o.tellNodes(ctx, nodes, store.ActionResumeNode, o.Client.ResumeNodes)
+func (o Operator) ResumeNodes(ctx context.Context, nodes []nodestore.NodeInfo) error {
+	return o.tellNodes(ctx, nodes, store.ActionResumeNode, nodestore.Of(o.Client).ResumeNodes)
 }
 
 // tellNodes calls tell with the sessions of the nodes. It writes one audit entry for each node name and not for
 // each session, because a node that has just restarted is listed with two sessions.
-func (o Operator) tellNodes(ctx context.Context, nodes []queue.NodeInfo, what string, tell func(context.Context, ...string) error) error {
+func (o Operator) tellNodes(ctx context.Context, nodes []nodestore.NodeInfo, what string, tell func(context.Context, ...string) error) error {
 	var sessions []string
 	var entries []store.AuditEntry
 	for _, n := range nodes {
@@ -152,7 +153,7 @@ func (o Operator) tellNodes(ctx context.Context, nodes []queue.NodeInfo, what st
 // UnlockSweeper removes the sweeper's lock, which the caller has read as l. If the lock has changed since that
 // read, it stays, and the error is lock.ErrChanged.
 func (o Operator) UnlockSweeper(ctx context.Context, l view.Leader) error {
-	s := o.Client.Store()
+	s := store.Of(o.Client)
 	return o.finish(ctx, lock.Remove(ctx, s.Redis, s.SweeperKey(), l.Found), store.AuditEntry{What: store.ActionUnlock, Target: l.Holder.Name})
 }
 
@@ -164,7 +165,7 @@ func (o Operator) SetSchedule(ctx context.Context, s queue.Schedule) error {
 // SyncSchedules applies a sync of an app's schedules. It writes an audit entry for each schedule that the sync has
 // added, changed or removed, and none for a dry run.
 func (o Operator) SyncSchedules(ctx context.Context, s scheduler.Sync) (scheduler.Synced, error) {
-	done, err := s.Apply(ctx, o.Client.Store())
+	done, err := s.Apply(ctx, store.Of(o.Client))
 	if s.DryRun {
 		return done, err
 	}
@@ -195,7 +196,7 @@ func (o Operator) RemoveSchedule(ctx context.Context, s queue.Schedule) error {
 // RunSchedule starts the job of a schedule at once. If tick is not zero, the job runs for that past tick. k is an
 // optional idempotency key.
 func (o Operator) RunSchedule(ctx context.Context, s queue.Schedule, tick time.Time, k *jobdata.Keyed) (id string, err error) {
-	id, err = o.Client.Store().RunSchedule(ctx, s.Name, tick, k)
+	id, err = store.Of(o.Client).RunSchedule(ctx, s.Name, tick, k)
 	entry := scheduleEntry(store.ActionRunSchedule, s)
 	entry.Job = id
 	if !tick.IsZero() {
@@ -248,15 +249,15 @@ func (o Operator) RemoveFlow(ctx context.Context, f *flows.Flow) error {
 // as the operator saw it, and q is the queue of the problem, or "".
 func (o Operator) Silence(ctx context.Context, q, key string, d time.Duration, shown string) error {
 	entry := store.AuditEntry{What: store.ActionSilence, Queue: q, Target: key, Detail: "for " + shown}
-	return o.finish(ctx, o.Client.Store().Silence(o.named(ctx), key, d), entry)
+	return o.finish(ctx, store.Of(o.Client).Silence(o.named(ctx), key, d), entry)
 }
 
 // Unsilence shows a problem again, and reports whether it was silenced. Only then does it write an audit entry.
 func (o Operator) Unsilence(ctx context.Context, q, key string) (wasSilenced bool, err error) {
-	if wasSilenced, err = o.Client.Store().IsSilenced(ctx, key); err != nil {
+	if wasSilenced, err = store.Of(o.Client).IsSilenced(ctx, key); err != nil {
 		return false, err
 	}
-	if err = o.Client.Store().Silence(ctx, key, 0); !wasSilenced {
+	if err = store.Of(o.Client).Silence(ctx, key, 0); !wasSilenced {
 		return false, err
 	}
 	return true, o.finish(ctx, err, store.AuditEntry{What: store.ActionUnsilence, Queue: q, Target: key})

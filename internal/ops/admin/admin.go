@@ -58,7 +58,7 @@ func (o Operator) record(ctx context.Context, entries ...store.AuditEntry) {
 	var err error
 	for i := 0; i < len(entries) && err == nil; i++ {
 		entries[i].IsRoutine = o.IsRoutine
-		err = o.Client.Store().Record(o.named(ctx), entries[i])
+		err = store.Of(o.Client).Record(o.named(ctx), entries[i])
 	}
 	if len(entries) > 0 {
 		o.Recorded(entries, err)
@@ -86,10 +86,10 @@ func (o Operator) jobEntry(ctx context.Context, what, q, id string) store.AuditE
 func (o Operator) kindsOf(ctx context.Context, q string, ids []string) []string {
 	ctx, cancel := context.WithTimeout(sentinel.Unconfirmed(ctx), time.Second)
 	defer cancel()
-	if queue.CheckName("queue", q) != nil {
+	if jobdata.CheckName("queue", q) != nil {
 		return make([]string, len(ids))
 	}
 	// the action itself will report an error of Redis
-	headers, _ := o.Client.Store().Headers(ctx, q, view.Map(ids, func(id string) any { return id }))
+	headers, _ := store.Of(o.Client).Headers(ctx, q, view.Map(ids, func(id string) any { return id }))
 	return view.Map(headers, func(h jobdata.Header) string { return h.Kind })
 }

@@ -42,7 +42,7 @@ func apply(t *testing.T, o admin.Operator, p admin.Plan) (ids []string) {
 // wantLog compares the audit log, oldest first. All entries must be ann's.
 func wantLog(t *testing.T, o admin.Operator, want ...store.AuditEntry) {
 	t.Helper()
-	got := testkit.Must(o.Client.Store().AuditLog(t.Context(), store.MaxAuditEntries))
+	got := testkit.Must(store.Of(o.Client).AuditLog(t.Context(), store.MaxAuditEntries))
 	slices.Reverse(got)
 	for i := range min(len(got), len(want)) {
 		want[i].At, want[i].Who = got[i].At, "ann"

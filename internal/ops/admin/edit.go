@@ -90,7 +90,7 @@ func (o Operator) countMoving(ctx context.Context, a JobAction, c call, sizes ma
 	if a.target == "" {
 		return 0, nil
 	}
-	transfers, err := o.Client.Store().Transfers(ctx, c.queue)
+	transfers, err := store.Of(o.Client).Transfers(ctx, c.queue)
 	for _, t := range transfers {
 		for _, job := range t.Jobs {
 			if t.Target == a.target && slices.Contains(c.states, job.State) {
@@ -104,7 +104,7 @@ func (o Operator) countMoving(ctx context.Context, a JobAction, c call, sizes ma
 
 // ReadJob is Client.Job, but follows a job that has moved to another queue.
 func ReadJob(ctx context.Context, c *queue.Client, q, id string) (r queue.Record, _ error) {
-	err := c.Store().Follow(ctx, c.CallOptions().Reach, q, id, func(q string) (err error) {
+	err := store.Of(c).Follow(ctx, c.CallOptions().Reach, q, id, func(q string) (err error) {
 		r, err = c.Job(ctx, q, id)
 		return err
 	})
@@ -129,7 +129,7 @@ func (o Operator) CopyJobOnce(ctx context.Context, q, id string, e queue.Edit, k
 		return queue.Request{}, err
 	}
 	q = old.Queue
-	stored, err := o.Client.Store().Peek(ctx, q, []any{id}, 0)
+	stored, err := store.Of(o.Client).Peek(ctx, q, []any{id}, 0)
 	if err == nil && stored[0].PayloadSize < 0 {
 		err = queue.ErrNoJob
 	}
@@ -138,7 +138,7 @@ func (o Operator) CopyJobOnce(ctx context.Context, q, id string, e queue.Edit, k
 		r, err = copyOf(old, e)
 	}
 	if isEdited := r.Kind != old.Kind || r.Queue != old.Queue; err == nil && isEdited {
-		err = scheduler.CheckGroup(ctx, o.Client.Store(), r.Queue, r.Group)
+		err = scheduler.CheckGroup(ctx, store.Of(o.Client), r.Queue, r.Group)
 	}
 	if err != nil {
 		return r, store.Wrap("copy", q, id, err)

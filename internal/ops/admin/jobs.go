@@ -64,7 +64,7 @@ func RetryWith(o queue.RetryOptions) JobAction {
 		Name: store.ActionRetry, States: []queue.State{queue.Dead}, Words: strings.Join(words, ", "), Over: o.Over, retry: o,
 		byID: bulkstore.Change{Action: store.ActionRetry, Due: bulkstore.DueTime{Over: o.Over}, Priority: o.Priority, FromStart: o.FromStart},
 		all: func(c *queue.Client, ctx context.Context, q string, _ queue.State, f queue.Filter) iter.Seq2[queue.Progress, error] {
-			return c.RetryAllWith(ctx, q, f, o)
+			return c.RetryAll(ctx, q, f, o)
 		},
 	}
 }

@@ -33,7 +33,7 @@ func TestAPlanFollowsItsJobsAsFarAsItsStatesAllow(t *testing.T) {
 		}
 		f := queue.Filter{Until: time.Now().Add(time.Hour)} // the delayed job will no longer match
 		plan := testkit.Must(o.Count(ctx, admin.Plan{Action: tt.action, Filter: f, Parts: admin.Parts([]string{"q"}, tt.states...), Counted: bulkstore.NewIDSet(9)}))
-		session := testkit.Must(jobrun.NewSession(o.Client.Store(), "n-1"))
+		session := testkit.Must(jobrun.NewSession(store.Of(o.Client), "n-1"))
 		first := testkit.Must(session.Fetch(ctx, "q", jobrun.Fetch{Want: 2})).Claims[0]
 		testkit.Must(session.Fetch(ctx, "q", jobrun.Fetch{Settle: []*jobrun.Result{first.Settle("n", queue.Discard(io.EOF))}}))
 		testkit.Must(o.Client.Reschedule(ctx, "q", "delayed", 2*time.Hour, time.Time{}))
@@ -54,8 +54,8 @@ func TestACancelReachesTheJobsOfAnUnfinishedMove(t *testing.T) {
 		o, ctx := newOperator(t), t.Context()
 		ids := enqueue(t, o, 3, queue.JobOptions{Queue: "old"})
 		enqueue(t, o, 1, queue.JobOptions{Queue: "new"})
-		testkit.Must(o.Client.Store().Link(ctx, "old", "new"))
-		testkit.Must(o.Client.Store().Run(ctx, store.EditScript, "old", "killed", 1, time.Now().UnixMilli(), "", "", "", "", "", "new", "token", "old", "", ids[0], ids[1]))
+		testkit.Must(store.Of(o.Client).Link(ctx, "old", "new"))
+		testkit.Must(store.Of(o.Client).Run(ctx, store.EditScript, "old", "killed", 1, time.Now().UnixMilli(), "", "", "", "", "", "new", "token", "old", "", ids[0], ids[1]))
 		plan := admin.Plan{Action: admin.Cancel, Parts: admin.Parts([]string{"new"}, admin.Cancel.States...)}
 		if isCounted {
 			plan = testkit.Must(o.Count(ctx, plan))

@@ -141,12 +141,12 @@ func (o Operator) Count(ctx context.Context, p Plan) (Plan, error) {
 			break
 		}
 		if p.Action.Name == store.ActionCancel || p.Action.Name == store.ActionRemove {
-			err := o.Client.Store().FinishTransfers(ctx, c.queue)
+			err := store.Of(o.Client).FinishTransfers(ctx, c.queue)
 			if err != nil && !errors.Is(err, queue.ErrRefused) { // a user who may only read can count too
 				return Plan{}, store.Wrap("count", c.queue, "", err)
 			}
 		}
-		start, err := o.Client.Store().Snapshot(ctx, c.queue)
+		start, err := store.Of(o.Client).Snapshot(ctx, c.queue)
 		if err != nil {
 			return Plan{}, store.Wrap("count", c.queue, "", err)
 		}
@@ -185,7 +185,7 @@ func (p *Plan) KeepTo(counted string) {
 // later passes it to Rewind. The plan must contain jobs.
 func (o Operator) CountedAt(ctx context.Context, p Plan) (time.Time, error) {
 	if p.Counted.Exact() { // the set keeps later jobs out, and two clocks cannot be compared exactly
-		return o.Client.Store().Now(ctx)
+		return store.Of(o.Client).Now(ctx)
 	}
 	last := p.counts[len(p.counts)-1]
 	ahead, err := o.clockAhead(ctx, last.queue)
@@ -207,7 +207,7 @@ func (o Operator) Rewind(ctx context.Context, p *Plan, asked time.Time) error {
 
 // clockAhead returns how far the clock of a queue's master is ahead of Store.Now.
 func (o Operator) clockAhead(ctx context.Context, q string) (time.Duration, error) {
-	s := o.Client.Store()
+	s := store.Of(o.Client)
 	if s.Cluster == nil {
 		return 0, nil
 	}

@@ -37,7 +37,7 @@ func (o Operator) RunMissedTicks(ctx context.Context, name string, within schedu
 // error, because all schedules are stored in one key, so the other hosts would only wait for the same error. The
 // error is queue.ErrNoSchedule if no such host has the entry.
 func (o Operator) SetEntryPaused(ctx context.Context, entry string, paused bool, mayUse func(queue string) bool) (done []queue.Schedule, _ error) {
-	all, err := schedulestore.Of(o.Client.Store()).Schedules(ctx)
+	all, err := schedulestore.Of(o.Client).Schedules(ctx)
 	if err != nil {
 		return nil, err
 	}

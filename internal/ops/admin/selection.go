@@ -11,6 +11,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
+	"github.com/kelpiehq/kelpie/internal/rules/errorcause"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -48,7 +49,7 @@ type Field struct {
 var Fields = []Field{{
 	Name: "kind", Arg: "KINDS", Help: "only these kinds; repeatable", List: true,
 	In:    func(s *Selection) *string { return &s.Kind },
-	Check: func(v string) error { return input.Rule(queue.CheckName("kind", v)) },
+	Check: func(v string) error { return input.Rule(jobdata.CheckName("kind", v)) },
 }, {
 	Name: "group", Arg: "KEY", Help: "only this group; - is the jobs without a group",
 	In:    func(s *Selection) *string { return &s.Group },
@@ -67,7 +68,7 @@ var Fields = []Field{{
 	Name: "cause", Arg: "CODE", Help: `only jobs with this cause: a code that "kelpie dead summary" lists`,
 	In: func(s *Selection) *string { return &s.Cause },
 	Check: func(v string) error {
-		return rule(queue.CheckCause(strings.ToLower(v)) == nil, `must be a code of 8 letters and digits from "kelpie dead summary"`)
+		return rule(errorcause.CheckCode(strings.ToLower(v)) == nil, `must be a code of 8 letters and digits from "kelpie dead summary"`)
 	},
 }, {
 	Name: "failed", Arg: "yes|no", Help: "yes: only jobs with an error, such as retries, but not those that you have postponed; no: only the others",

@@ -11,13 +11,14 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
 // runAll ends the attempt of each waiting job of a queue with err.
 func runAll(t *testing.T, o admin.Operator, q string, err error) {
-	session := testkit.Must(jobrun.NewSession(o.Client.Store(), "n-"+time.Now().Format("150405.000000")))
+	session := testkit.Must(jobrun.NewSession(store.Of(o.Client), "n-"+time.Now().Format("150405.000000")))
 	var results []*jobrun.Result
 	for _, claim := range testkit.Must(session.Fetch(t.Context(), q, jobrun.Fetch{Want: 10})).Claims {
 		results = append(results, claim.Settle("n", err))
@@ -127,7 +128,7 @@ func TestARepairKeepsNoIDOrKeyTaken(t *testing.T) {
 	if _, err := o.Client.Enqueue(ctx, again); err == nil {
 		t.Fatal("the id is free at once, want it taken for 10 minutes")
 	}
-	s := o.Client.Store()
+	s := store.Of(o.Client)
 	testkit.Check(t, s.Redis.ZIncrBy(ctx, s.Key("mail", "completed"), -float64(jobdata.KeepIDFor.Milliseconds()), "order-17").Err())
 	if _, err := o.Client.Enqueue(ctx, again); err != nil {
 		t.Errorf("10 minutes after the end: %v", err)

@@ -21,13 +21,13 @@ import (
 // for a retry the jobs of undo steps. See bulkstore.SetAside and bulkstore.UndoJobs.
 func (b *Batch) SetAside(ctx context.Context, q string, ids []string) error {
 	if b.action.Name == store.ActionRetry {
-		_, err := b.undo.Take(ctx, b.operator.Client.Store(), q, ids)
+		_, err := b.undo.Take(ctx, store.Of(b.operator.Client), q, ids)
 		return err
 	}
 	if b.action.Name != store.ActionCancel && b.action.Name != store.ActionRemove {
 		return nil
 	}
-	headers, err := b.operator.Client.Store().Headers(ctx, q, view.Map(ids, func(id string) any { return id }))
+	headers, err := store.Of(b.operator.Client).Headers(ctx, q, view.Map(ids, func(id string) any { return id }))
 	for i, h := range headers {
 		if h.Order == jobdata.OrderStrict {
 			if b.aside[q] == nil {
@@ -57,7 +57,7 @@ func (b *Batch) LastFirst(ctx context.Context) iter.Seq2[QueueJobs, error] {
 			}
 		}
 		for _, q := range slices.Sorted(maps.Keys(b.aside)) {
-			ids, err := bulkstore.Of(b.operator.Client.Store()).LastFirst(ctx, q, b.aside[q])
+			ids, err := bulkstore.Of(b.operator.Client).LastFirst(ctx, q, b.aside[q])
 			if !yield(QueueJobs{q, ids}, err) {
 				return
 			}

@@ -20,7 +20,7 @@ func TestAPlanEndsAStrictGroupFromItsBackOverAllStates(t *testing.T) {
 	o, ctx := newOperator(t), t.Context()
 	strict := queue.JobOptions{Queue: "q", Group: "g", Order: queue.OrderStrict}
 	all := enqueue(t, o, 150, strict)
-	session := testkit.Must(jobrun.NewSession(o.Client.Store(), "n-1"))
+	session := testkit.Must(jobrun.NewSession(store.Of(o.Client), "n-1"))
 	testkit.Must(session.Fetch(ctx, "q", jobrun.Fetch{Want: 1}))
 	for i := range 3 {
 		strict.Delay = time.Duration(i+1) * time.Hour

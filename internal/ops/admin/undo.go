@@ -16,7 +16,7 @@ func (a *application) retryUndoJobs(ctx context.Context) {
 		var step queue.Progress
 		var failure error
 		client := a.client.WithCallOptions(callopts.Options{Spread: a.undo.Spreads[q]})
-		for _, r := range client.RetryWith(ctx, q, ids, a.Action.retry) {
+		for _, r := range client.Retry(ctx, q, ids, a.Action.retry) {
 			switch {
 			case r.Err == nil:
 				step.IDs, step.States = append(step.IDs, r.ID), append(step.States, queue.Dead)

@@ -11,7 +11,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/cluster"
 	"github.com/kelpiehq/kelpie/internal/basics/cmdnode"
-	"github.com/kelpiehq/kelpie/queue"
+	"github.com/kelpiehq/kelpie/internal/store/redisurl"
 )
 
 // Gossip needs an address on which the other nodes can reach this node, and most users configure none. The node
@@ -121,7 +121,7 @@ func (c Route) wildcard(ctx context.Context) string {
 
 // redisAddress returns the address of Redis, or of the first Sentinel.
 func (c Route) redisAddress() (network, addr string) {
-	network, addrs, err := queue.Endpoints(c.Redis)
+	network, addrs, err := redisurl.Endpoints(c.Redis)
 	if err != nil || len(addrs) == 0 {
 		return "", ""
 	}

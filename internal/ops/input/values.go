@@ -92,7 +92,7 @@ func backoffDelay(s string) (time.Duration, error) {
 	return d, err
 }
 
-func jobID(s string) (string, error) { return s, Rule(queue.CheckID(s)) }
+func jobID(s string) (string, error) { return s, Rule(jobdata.CheckID(s)) }
 
 // uniqueKey refuses an empty key, which is most often a variable that was not set.
 func uniqueKey(s string) (string, error) {

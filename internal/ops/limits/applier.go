@@ -13,6 +13,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -47,7 +48,7 @@ type Applier struct {
 // Step writes the limits of the node self if they should be in force and are not. In self, the fields Name,
 // Session, App, Revision, ScheduleSet and Limits must be set. Step returns the time until the next step, even with
 // an error.
-func (a *Applier) Step(ctx context.Context, self queue.NodeInfo) (time.Duration, error) {
+func (a *Applier) Step(ctx context.Context, self nodestore.NodeInfo) (time.Duration, error) {
 	file := self.ScheduleSet + " " + Stamp(self.Limits)
 	if !scheduler.IsUnnamed(self.App) || a.compared == file {
 		if _, err := a.check(ctx, ownPlan(self)); err != nil {
@@ -79,7 +80,7 @@ func (a *Applier) Step(ctx context.Context, self queue.NodeInfo) (time.Duration,
 // check sets a.checked to whether the plan p is in force, and returns the stamp that is stored in Redis. If the
 // previous check has passed, it reads only a random sample of the queues.
 func (a *Applier) check(ctx context.Context, p plan) (stamp string, err error) {
-	s, names := a.Client.Store(), p.queues()
+	s, names := store.Of(a.Client), p.queues()
 	if a.checked {
 		rand.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
 		names = names[:min(len(names), checkQueues)]
@@ -107,12 +108,12 @@ func (a *Applier) check(ctx context.Context, p plan) (stamp string, err error) {
 
 // decide lists the live nodes, and returns the plan that self should write. If self may not write, wait is the time
 // until the next step. Otherwise wait is 0.
-func (a *Applier) decide(ctx context.Context, self queue.NodeInfo) (p plan, wait time.Duration, err error) {
+func (a *Applier) decide(ctx context.Context, self nodestore.NodeInfo) (p plan, wait time.Duration, err error) {
 	p = ownPlan(self)
-	if p.nodes, err = a.Client.Nodes(ctx); err != nil {
+	if p.nodes, err = nodestore.Of(a.Client).Nodes(ctx); err != nil {
 		return p, afterError, err
 	}
-	if !slices.ContainsFunc(p.nodes, func(n queue.NodeInfo) bool {
+	if !slices.ContainsFunc(p.nodes, func(n nodestore.NodeInfo) bool {
 		return n.Session == self.Session && n.App == self.App && n.Revision == self.Revision && sameLimits(n, self)
 	}) {
 		return p, max(againSoon, checkWait(p.nodes)/20), nil // the list is outdated until the node's next heartbeat
@@ -125,7 +126,7 @@ func (a *Applier) decide(ctx context.Context, self queue.NodeInfo) (p plan, wait
 	var merged Set
 	p.all, merged = deciders(p.nodes)
 	if scheduler.IsUnnamed(self.App) {
-		if err := p.merge(ctx, a.Client.Store(), merged); err != nil {
+		if err := p.merge(ctx, store.Of(a.Client), merged); err != nil {
 			return p, afterError, err
 		}
 		return p, 0, nil
@@ -143,14 +144,14 @@ func (a *Applier) decide(ctx context.Context, self queue.NodeInfo) (p plan, wait
 	return p, checkWait(p.nodes), nil
 }
 
-func checkWait(nodes []queue.NodeInfo) time.Duration {
+func checkWait(nodes []nodestore.NodeInfo) time.Duration {
 	return max(checkEvery, time.Duration(len(nodes))*waitPerNode)
 }
 
 // watchWait returns the time until the next step while the files without an app differ, which can last
 // indefinitely. When one of their nodes leaves, any other node can update the limits. So each node waits longer in
 // a larger cluster, and together they list the nodes about once a second.
-func watchWait(nodes []queue.NodeInfo) time.Duration {
+func watchWait(nodes []nodestore.NodeInfo) time.Duration {
 	return max(checkWait(nodes), rand.N(2*time.Second)*time.Duration(len(unnamedNodes(nodes))))
 }
 
@@ -158,8 +159,8 @@ func watchWait(nodes []queue.NodeInfo) time.Duration {
 // app has dropped. A failure in one queue does not stop the others.
 //
 // It calls decide again after it has read the queues, so that an old node cannot undo the work of a new node.
-func (a *Applier) deploy(ctx context.Context, self queue.NodeInfo, first plan, everywhere bool) (time.Duration, error) {
-	s, names := a.Client.Store(), first.queues()
+func (a *Applier) deploy(ctx context.Context, self nodestore.NodeInfo, first plan, everywhere bool) (time.Duration, error) {
+	s, names := store.Of(a.Client), first.queues()
 	if everywhere {
 		others, err := s.QueueNames(ctx)
 		if err != nil {
@@ -208,7 +209,7 @@ func (a *Applier) deploy(ctx context.Context, self queue.NodeInfo, first plan, e
 }
 
 func (a *Applier) record(ctx context.Context) {
-	if err := a.Client.Store().RecordDeclared(ctx, a.unrecorded); err != nil {
+	if err := store.Of(a.Client).RecordDeclared(ctx, a.unrecorded); err != nil {
 		a.Log.Warn().Err(err).Msg("changes of the declared limits are missing in the audit log")
 	}
 	a.unrecorded = nil
@@ -216,7 +217,7 @@ func (a *Applier) record(ctx context.Context) {
 
 func (a *Applier) setStamp(ctx context.Context, p plan, stamp string) error {
 	for _, app := range p.owners {
-		if err := a.Client.Store().SetLimitsStamp(ctx, app, stamp); err != nil {
+		if err := store.Of(a.Client).SetLimitsStamp(ctx, app, stamp); err != nil {
 			return err
 		}
 	}
@@ -225,8 +226,8 @@ func (a *Applier) setStamp(ctx context.Context, p plan, stamp string) error {
 
 // write changes the declarations of one queue, and notes the change for the audit log. It logs a warning if an
 // operator's override hides a declared value.
-func (a *Applier) write(ctx context.Context, self queue.NodeInfo, p plan, q string, change []store.Declaration) (done bool, err error) {
-	s := a.Client.Store()
+func (a *Applier) write(ctx context.Context, self nodestore.NodeInfo, p plan, q string, change []store.Declaration) (done bool, err error) {
+	s := store.Of(a.Client)
 	if done, err = s.Declare(ctx, q, change); !done {
 		return false, err
 	}
@@ -246,11 +247,11 @@ func (a *Applier) write(ctx context.Context, self queue.NodeInfo, p plan, q stri
 // affected settings. The overrides of operators stay.
 func Forget(ctx context.Context, c *queue.Client, q string) (settings []string, err error) {
 	for {
-		found, err := c.Store().Declarations(ctx, []string{q})
+		found, err := store.Of(c).Declarations(ctx, []string{q})
 		if err != nil || len(found) == 0 {
 			return nil, err
 		}
-		nodes, err := c.Nodes(ctx)
+		nodes, err := nodestore.Of(c).Nodes(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -265,7 +266,7 @@ func Forget(ctx context.Context, c *queue.Client, q string) (settings []string, 
 		if change == nil {
 			return nil, nil
 		}
-		if done, err := c.Store().Declare(ctx, q, change); done || err != nil {
+		if done, err := store.Of(c).Declare(ctx, q, change); done || err != nil {
 			return view.Map(change, func(d store.Declaration) string { return d.Setting.Name }), err
 		}
 	}

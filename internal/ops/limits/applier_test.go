@@ -14,6 +14,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -43,12 +44,12 @@ func newSpace(t *testing.T) space {
 type node struct {
 	space
 	applier Applier
-	info    queue.NodeInfo
+	info    nodestore.NodeInfo
 }
 
 // join describes a node, and takes no step.
 func (s space) join(name, app, revision string, set Set) *node {
-	n := &node{s, Applier{Client: s.Client}, queue.NodeInfo{Name: name, Session: fmt.Sprint(name, "-", rand.Uint32()), App: app, Revision: revision, Limits: set, MinorFormat: store.MinorFormat}}
+	n := &node{s, Applier{Client: s.Client}, nodestore.NodeInfo{Name: name, Session: fmt.Sprint(name, "-", rand.Uint32()), App: app, Revision: revision, Limits: set, MinorFormat: store.MinorFormat}}
 	n.beat(false)
 	return n
 }
@@ -60,7 +61,7 @@ func (s space) start(name, app, revision string, set Set) *node {
 }
 
 func (n *node) beat(bye bool) {
-	testkit.Must(n.Store().Heartbeat(n.ctx, store.Heartbeat{Session: n.info.Session, Info: testkit.Must(json.Marshal(n.info)), Bye: bye}))
+	testkit.Must(store.Of(n).Heartbeat(n.ctx, store.Heartbeat{Session: n.info.Session, Info: testkit.Must(json.Marshal(n.info)), Bye: bye}))
 }
 
 func (n *node) step() { testkit.Must(n.applier.Step(n.ctx, n.info)) }
@@ -101,7 +102,7 @@ func TestEverySettingCanBeDeclaredOverriddenAndReset(t *testing.T) {
 
 func TestAnOverrideOutlivesNewVersionsAndItsDeclaration(t *testing.T) {
 	s := newSpace(t)
-	check(t, errors.Join(s.CreateQueue(s.ctx, "mail"), s.Limit(s.ctx, "mail", 3), s.LimitDead(s.ctx, "mail", 9)))
+	check(t, errors.Join(s.CreateQueue(s.ctx, "mail"), s.Limit(s.ctx, "mail", 3), s.SetLimits(s.ctx, "mail", queue.Limits{DeadLimit: new(9)})))
 	s.start("a", "shop", "1", mail("10")).stop()
 	s.want("mail", "3 [{limit shop 10 3}]")
 	s.start("b", "shop", "2", mail("20")).stop()
@@ -206,7 +207,7 @@ func TestOnlyTheLimitsOfAnAppWithoutNodesCanBeForgotten(t *testing.T) {
 
 func TestLimitsReturnToAQueueThatHasLostThem(t *testing.T) {
 	s := newSpace(t)
-	n, rdb, meta := s.start("a", "shop", "1", mail("10")), s.Store().Redis, s.Store().Key("mail", "meta")
+	n, rdb, meta := s.start("a", "shop", "1", mail("10")), store.Of(s).Redis, store.Of(s).Key("mail", "meta")
 	check(t, rdb.Del(s.ctx, meta).Err()) // as when its master is empty
 	n.step()
 	s.want("mail", "10 [{limit shop 10 10}]")
@@ -224,7 +225,7 @@ func TestLimitsWorkOnAFullRedis(t *testing.T) {
 	s := spaceOn(t, server.Client(t), "kelpie")
 	server.Config("maxmemory", "1")
 	s.start("a", "shop", "1", mail("10")).stop()
-	check(t, errors.Join(s.SetLimits(s.ctx, "mail", queue.Limits{Active: new(3)}), s.CreateQueue(s.ctx, "new"), s.LimitCapacity(s.ctx, "new", 1)))
+	check(t, errors.Join(s.SetLimits(s.ctx, "mail", queue.Limits{Active: new(3)}), s.CreateQueue(s.ctx, "new"), s.SetLimits(s.ctx, "new", queue.Limits{Capacity: new(1)})))
 	s.want("mail", "3 [{limit shop 10 3}]")
 	check(t, s.ResetLimits(s.ctx, "mail"))
 	s.want("mail", "10 [{limit shop 10 10}]")
@@ -234,11 +235,11 @@ func TestLimitsWorkOnAFullRedis(t *testing.T) {
 
 func TestProblems(t *testing.T) {
 	now := time.Now()
-	node := func(name, app, revision string, age time.Duration, set Set) queue.NodeInfo {
-		return queue.NodeInfo{Name: name, App: app, Revision: revision, Since: now.Add(-age), Limits: set}
+	node := func(name, app, revision string, age time.Duration, set Set) nodestore.NodeInfo {
+		return nodestore.NodeInfo{Name: name, App: app, Revision: revision, Since: now.Add(-age), Limits: set}
 	}
 	for name, tt := range map[string]struct {
-		other queue.NodeInfo
+		other nodestore.NodeInfo
 		want  string
 	}{
 		"apps that agree":             {node("b", "blog", "1", 0, mail("10")), ""},
@@ -248,7 +249,7 @@ func TestProblems(t *testing.T) {
 		"a rollout that does not end": {node("b", "shop", "2", time.Hour, nil), "It declares limit 10, but node b decides"},
 		"an old node without limits":  {node("b", "shop", "0", time.Hour, nil), ""},
 	} {
-		got := Problems([]queue.NodeInfo{node("a", "shop", "1", time.Hour, mail("10")), tt.other}, now)
+		got := Problems([]nodestore.NodeInfo{node("a", "shop", "1", time.Hour, mail("10")), tt.other}, now)
 		if (got == nil) != (tt.want == "") || got != nil && (got[0].Queue != "mail" || !strings.Contains(got[0].Detail, tt.want)) {
 			t.Errorf("%s: got %v, want %q", name, got, tt.want)
 		}
@@ -261,7 +262,7 @@ func TestALargeFileDoesNotFlushTheAuditLog(t *testing.T) {
 		put(set, fmt.Sprint("q", i), "limit", "1")
 	}
 	s.start("a", "shop", "1", set)
-	if entries := testkit.Must(s.Store().AuditLog(s.ctx, 99)); len(entries) != 20 || !strings.HasSuffix(entries[0].Detail, "5 more") {
+	if entries := testkit.Must(store.Of(s).AuditLog(s.ctx, 99)); len(entries) != 20 || !strings.HasSuffix(entries[0].Detail, "5 more") {
 		t.Errorf("audit log: %v", entries)
 	}
 }

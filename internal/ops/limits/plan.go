@@ -11,7 +11,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/queue"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 )
 
 // Before a node writes limits, it must work out what each queue should contain. That depends on more than its own
@@ -24,14 +24,14 @@ type plan struct {
 	limits   Set
 	stamp    string
 	all      apps
-	nodes    []queue.NodeInfo             // all live nodes
-	unnamed  []queue.NodeInfo             // the nodes without an app, whose limits are merged; the newest first
+	nodes    []nodestore.NodeInfo         // all live nodes
+	unnamed  []nodestore.NodeInfo         // the nodes without an app, whose limits are merged; the newest first
 	verdicts map[string]scheduler.Verdict // by owner: whether limits that no live node declares may be removed
 	since    time.Time                    // when the removal of those limits began to wait
 }
 
 // ownPlan returns the plan of a node that knows of no others.
-func ownPlan(self queue.NodeInfo) plan {
+func ownPlan(self nodestore.NodeInfo) plan {
 	return plan{owners: []string{self.App}, limits: self.Limits, stamp: Stamp(self.Limits), all: apps{self.App: self}}
 }
 
@@ -96,7 +96,7 @@ func (p plan) changes(d store.Declarations) (changed []store.Declaration, spared
 
 // auditEntries returns the audit entries for the values that self has changed. A change is attributed to the node
 // that declares the new value, which need not be self. There is one entry for each such node.
-func (p plan) auditEntries(self queue.NodeInfo, q string, changed []store.Declaration) (entries []store.DeclaredChange) {
+func (p plan) auditEntries(self nodestore.NodeInfo, q string, changed []store.Declaration) (entries []store.DeclaredChange) {
 	texts := map[string][]string{} // by session
 	for _, d := range changed {
 		old, _, _ := strings.Cut(d.Old, " ")

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -20,7 +21,7 @@ import (
 type Problem struct{ Queue, Title, Detail, Advice string }
 
 // Problems returns at most one problem for each queue, sorted by name. nodes are the live ones.
-func Problems(nodes []queue.NodeInfo, now time.Time) []Problem {
+func Problems(nodes []nodestore.NodeInfo, now time.Time) []Problem {
 	all, merged := deciders(nodes)
 	found := conflicts(unnamedNodes(nodes), merged, now)
 	for _, n := range nodes {
@@ -59,10 +60,10 @@ func Problems(nodes []queue.NodeInfo, now time.Time) []Problem {
 }
 
 // conflicts returns, by queue, a problem for a value in a file without an app that a newer such file overrules.
-func conflicts(unnamed []queue.NodeInfo, merged Set, now time.Time) map[string]Problem {
+func conflicts(unnamed []nodestore.NodeInfo, merged Set, now time.Time) map[string]Problem {
 	found := map[string]Problem{}
 	for _, n := range unnamed {
-		differences(n, queue.NodeInfo{Limits: merged}, func(q, setting, own, other string) {
+		differences(n, nodestore.NodeInfo{Limits: merged}, func(q, setting, own, other string) {
 			if winner, _ := source(unnamed, q, setting); !scheduler.MayBeRollout(n, winner, now) {
 				found[q] = Problem{
 					q, fmt.Sprintf("The limits of queue %s on node %s are not in force.", q, n.Name),
@@ -99,7 +100,7 @@ func Abandoned(q queue.QueueInfo, isGone func(app string) bool) (p Problem, foun
 
 // differences calls found for each limit that node a declares, and that node b declares differently or not at all.
 // own is the value of a, and other is the value of b, or "".
-func differences(a, b queue.NodeInfo, found func(q, setting, own, other string)) {
+func differences(a, b nodestore.NodeInfo, found func(q, setting, own, other string)) {
 	for q, values := range a.Limits {
 		for _, s := range store.Settings {
 			if own, other := values[s.Name], b.Limits[q][s.Name]; own != "" && own != other {

@@ -33,7 +33,9 @@ import (
 	"slices"
 
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -51,7 +53,7 @@ func NewSet(all map[string]queue.Limits) (set Set, faults []error) {
 	}
 	set = Set{}
 	for _, name := range slices.Sorted(maps.Keys(all)) {
-		if err := queue.CheckName("limits of queue", name); err != nil {
+		if err := jobdata.CheckName("limits of queue", name); err != nil {
 			faults = append(faults, err)
 			continue
 		}
@@ -77,12 +79,12 @@ func Stamp(set Set) string {
 }
 
 // apps maps the stored name of each app to the node that decides its limits.
-type apps = map[string]queue.NodeInfo
+type apps = map[string]nodestore.NodeInfo
 
 // deciders returns the newest node of each app, and the merged limits of the files without an app. Such files are
 // stored under default app names. In all, the Limits of a default name are replaced by the merged values that come
 // from the files with that name.
-func deciders(nodes []queue.NodeInfo) (all apps, merged Set) {
+func deciders(nodes []nodestore.NodeInfo) (all apps, merged Set) {
 	all = newestNodes(nodes)
 	for app, n := range all {
 		if scheduler.IsUnnamed(app) {
@@ -112,14 +114,14 @@ func put(set Set, q, setting, value string) {
 }
 
 // unnamedNodes returns the nodes that have no named app, the newest first.
-func unnamedNodes(nodes []queue.NodeInfo) []queue.NodeInfo {
-	own := slices.DeleteFunc(slices.Clone(nodes), func(n queue.NodeInfo) bool { return !scheduler.IsUnnamed(n.App) })
+func unnamedNodes(nodes []nodestore.NodeInfo) []nodestore.NodeInfo {
+	own := slices.DeleteFunc(slices.Clone(nodes), func(n nodestore.NodeInfo) bool { return !scheduler.IsUnnamed(n.App) })
 	slices.SortStableFunc(own, newestFirst)
 	return own
 }
 
 // source returns the newest node without a named app that declares a setting.
-func source(unnamed []queue.NodeInfo, q, setting string) (n queue.NodeInfo, found bool) {
+func source(unnamed []nodestore.NodeInfo, q, setting string) (n nodestore.NodeInfo, found bool) {
 	for _, n := range unnamed {
 		if n.Limits[q][setting] != "" {
 			return n, true
@@ -128,7 +130,7 @@ func source(unnamed []queue.NodeInfo, q, setting string) (n queue.NodeInfo, foun
 	return n, false
 }
 
-func newestFirst(a, b queue.NodeInfo) int {
+func newestFirst(a, b nodestore.NodeInfo) int {
 	if order := scheduler.NewestFirst(a, b); order != 0 || sameLimits(a, b) {
 		return order
 	}
@@ -136,7 +138,7 @@ func newestFirst(a, b queue.NodeInfo) int {
 }
 
 // newestNodes returns the newest node of each stored name.
-func newestNodes(nodes []queue.NodeInfo) apps {
+func newestNodes(nodes []nodestore.NodeInfo) apps {
 	newest := apps{}
 	for _, n := range nodes {
 		if n.App == "" {
@@ -149,11 +151,11 @@ func newestNodes(nodes []queue.NodeInfo) apps {
 	return newest
 }
 
-func sameLimits(a, b queue.NodeInfo) bool { return maps.EqualFunc(a.Limits, b.Limits, maps.Equal) }
+func sameLimits(a, b nodestore.NodeInfo) bool { return maps.EqualFunc(a.Limits, b.Limits, maps.Equal) }
 
 // declaration returns the text that a node wants stored as the declaration of a queue's setting: "VALUE APP". It
 // returns "" if the node does not declare that setting.
-func declaration(n queue.NodeInfo, q string, s store.Setting) string {
+func declaration(n nodestore.NodeInfo, q string, s store.Setting) string {
 	var l queue.Limits
 	if text := n.Limits[q][s.Name]; text == "" || s.Parse(&l, text) != nil {
 		return ""

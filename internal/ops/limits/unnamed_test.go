@@ -7,8 +7,9 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
-	"github.com/kelpiehq/kelpie/queue"
 )
 
 const unnamed, limitsOnly = scheduler.DefaultApp, scheduler.LimitsOnlyApp
@@ -16,9 +17,9 @@ const unnamed, limitsOnly = scheduler.DefaultApp, scheduler.LimitsOnlyApp
 // endGrace moves the start of a wait into the past.
 func (s space) endGrace() {
 	for _, app := range []string{unnamed, limitsOnly} {
-		words := strings.Split(testkit.Must(s.Store().LimitsStamp(s.ctx, app)), " ")
+		words := strings.Split(testkit.Must(store.Of(s).LimitsStamp(s.ctx, app)), " ")
 		words[1] = fmt.Sprint(time.Now().Add(-scheduler.GraceTime - time.Second).UnixMilli())
-		check(s.t, s.Store().SetLimitsStamp(s.ctx, app, strings.Join(words, " ")))
+		check(s.t, store.Of(s).SetLimitsStamp(s.ctx, app, strings.Join(words, " ")))
 	}
 }
 
@@ -29,7 +30,7 @@ func TestFilesWithoutAnAppAreMerged(t *testing.T) {
 	s.start("c", unnamed, "3", nil)
 	a.step()
 	s.want("mail", "20 [{limit kelpie-limits 20 20} {capacity kelpie 7 7}]")
-	if p := Problems(testkit.Must(s.Nodes(s.ctx)), time.Now()); len(p) != 1 || !strings.Contains(p[0].Detail, "limit 10, but the newer file of node b declares 20") {
+	if p := Problems(testkit.Must(nodestore.Of(s).Nodes(s.ctx)), time.Now()); len(p) != 1 || !strings.Contains(p[0].Detail, "limit 10, but the newer file of node b declares 20") {
 		t.Errorf("problems: %v", p)
 	}
 	b.stop()
@@ -50,7 +51,7 @@ func TestALimitSurvivesARestartButNotItsNode(t *testing.T) {
 	s.endGrace()
 	b.step()
 	s.want("mail", "0 []")
-	if entries := testkit.Must(s.Store().AuditLog(s.ctx, 9)); len(entries) != 2 || !strings.HasPrefix(entries[0].Detail, "limit 10 no longer declared") {
+	if entries := testkit.Must(store.Of(s).AuditLog(s.ctx, 9)); len(entries) != 2 || !strings.HasPrefix(entries[0].Detail, "limit 10 no longer declared") {
 		t.Errorf("audit log: %v", entries)
 	}
 }
@@ -78,7 +79,7 @@ func TestNodesWithEqualFilesStopListingTheNodes(t *testing.T) {
 	s := newSpace(t)
 	nodes := []*node{s.start("a", unnamed, "1", mail("10")), s.start("b", unnamed, "2", mail("10"))}
 	nodes[0].step()
-	check(t, s.Store().Redis.Set(s.ctx, s.Store().Keys.Shared("nodes"), "unreadable", 0).Err())
+	check(t, store.Of(s).Redis.Set(s.ctx, store.Of(s).Keys.Shared("nodes"), "unreadable", 0).Err())
 	for _, n := range nodes {
 		if wait, err := n.applier.Step(s.ctx, n.info); wait != checkEvery || err != nil {
 			t.Errorf("node %s: %v, %v", n.info.Name, wait, err)
@@ -87,9 +88,9 @@ func TestNodesWithEqualFilesStopListingTheNodes(t *testing.T) {
 }
 
 func TestAFleetWithDifferentFilesListsItsNodesAboutOnceASecond(t *testing.T) {
-	nodes := make([]queue.NodeInfo, 100)
+	nodes := make([]nodestore.NodeInfo, 100)
 	for i := range nodes {
-		nodes[i] = queue.NodeInfo{App: unnamed}
+		nodes[i] = nodestore.NodeInfo{App: unnamed}
 	}
 	var sum time.Duration
 	for range 1000 {

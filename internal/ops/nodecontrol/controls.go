@@ -10,7 +10,7 @@ package nodecontrol
 import (
 	"context"
 
-	"github.com/kelpiehq/kelpie/queue"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 )
 
 // Controls are the calls that a node offers to the kelpie command. Settings is node.Settings, which this package
@@ -21,7 +21,7 @@ type Controls[Settings any] struct {
 
 	// Reload is like Node.Reload, and also replaces the handlers of the kinds in changes. A nil handler removes
 	// its kind. Running attempts continue with their old handlers.
-	Reload func(s Settings, changes map[string]queue.Handler) error
+	Reload func(s Settings, changes map[string]jobrun.Handler) error
 
 	// PlantFaults makes the node misbehave on purpose. Call it before Run. It returns a *node.ConfigError if the
 	// node has no loop with the name StuckLoop.

@@ -29,7 +29,7 @@ func (t Target) KeepCalling(ctx context.Context, c *queue.Client, ready func() e
 		if ready() != nil {
 			continue
 		}
-		if err := t.callMonitor(ctx, c.Store()); err != nil && ctx.Err() == nil {
+		if err := t.callMonitor(ctx, store.Of(c)); err != nil && ctx.Err() == nil {
 			failed(err)
 		}
 	}

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/testkit"
-	"github.com/kelpiehq/kelpie/queue"
 )
 
 // The receiver answers as Google Chat does, which refuses each field but text.
@@ -34,7 +34,7 @@ func TestAfterTheStatus400AMessageIsSentWithOnlyItsText(t *testing.T) {
 				w.WriteHeader(tt.refusal)
 			}
 		}))
-		claim := new(queue.Claim)
+		claim := new(jobrun.Claim)
 		claim.ID, claim.Payload = "a", []byte(tt.payload)
 		err := Target(chat.URL).Post()(t.Context(), claim)
 		chat.Close()

@@ -10,6 +10,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -195,7 +196,7 @@ func (h *host) report() {
 	}
 	info, err := h.client.Schedule(h.ctx, h.schedule())
 	h.check(err)
-	isComplete, err := schedulestore.Of(h.client.Store()).TakeHostReport(h.ctx, h.queue(), h.schedule(), report)
+	isComplete, err := schedulestore.Of(h.client).TakeHostReport(h.ctx, h.queue(), h.schedule(), report)
 	h.check(err)
 	h.owesTicks = !isComplete
 	for _, r := range h.runs {
@@ -209,7 +210,7 @@ func (h *host) report() {
 			r.claims = []*jobrun.Claim{r.settledBy}
 		case isUnknown && needsOwnJob:
 			h.reports++
-			_, err := h.client.Store().RunSchedule(h.ctx, h.schedule(), at(r.tick), &jobdata.Keyed{ID: fmt.Sprint(cronqueue.ReportPrefix, h.reports), Digest: "0"})
+			_, err := store.Of(h.client).RunSchedule(h.ctx, h.schedule(), at(r.tick), &jobdata.Keyed{ID: fmt.Sprint(cronqueue.ReportPrefix, h.reports), Digest: "0"})
 			h.check(err)
 		}
 	}

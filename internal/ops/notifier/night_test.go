@@ -67,7 +67,7 @@ func newNight(t *testing.T, rdb redis.UniversalClient, bug [2]string) *night {
 	rdb.AddHook(n.clock)
 	n.client = testkit.Must(queue.New(rdb, queue.Options{Prefix: redistest.Prefix(t)}))
 	t.Cleanup(func() { _ = n.client.Close() })
-	n.session = testkit.Must(jobrun.NewSession(n.client.Store(), "a-1"))
+	n.session = testkit.Must(jobrun.NewSession(store.Of(n.client), "a-1"))
 	n.hosts = []*host{{name: "h0", kind: "tasks", period: 60}, {name: "h1", kind: "tasks", period: 60}, {name: "h2", kind: "feed", period: 600}}
 	n.setClock()
 	for _, h := range n.hosts {
@@ -98,7 +98,7 @@ func (n *night) setClock() {
 	if n.now >= n.aheadUntil {
 		n.ahead = 0
 	}
-	n.check(n.clock.set(n.ctx, n.rdb, n.client.Store().Keys, queues, at(n.now+n.ahead)))
+	n.check(n.clock.set(n.ctx, n.rdb, store.Of(n.client).Keys, queues, at(n.now+n.ahead)))
 }
 
 // playUntil takes steps. After it, an event begins with the step that follows end.
@@ -142,7 +142,7 @@ func (n *night) sweep() {
 func (n *night) notify(pulled map[string][]string) {
 	all, err := n.client.Schedules(n.ctx)
 	n.check(err)
-	n.check(scheduler.RecordRuns(n.ctx, n.client.Store(), all))
+	n.check(scheduler.RecordRuns(n.ctx, store.Of(n.client), all))
 	n.record, _ = n.history.compare(record{Problems: n.record.Problems, Summary: n.record.Summary}, overview.OfSchedules(n.clock.now, all, pulled), "kelpie")
 	for _, m := range n.record.Unsent {
 		n.messages = append(n.messages, sent{m, n.now})
@@ -160,7 +160,7 @@ func (n *night) keysOfHosts() (keys []string) {
 	names := slices.Concat(store.ExchangeScript.Keys, store.FireScript.Keys)
 	slices.Sort(names)
 	for _, h := range n.hosts {
-		keys = append(keys, n.client.Store().Keys.List(h.queue(), slices.Compact(slices.Clone(names)))...)
+		keys = append(keys, store.Of(n.client).Keys.List(h.queue(), slices.Compact(slices.Clone(names)))...)
 	}
 	return keys
 }
@@ -187,7 +187,7 @@ func (n *night) restore(takes int) {
 		h.early = nil
 		for _, r := range h.runs {
 			r.claims = slices.DeleteFunc(r.claims, func(c *jobrun.Claim) bool {
-				return !n.rdb.HExists(n.ctx, n.client.Store().Keys.Of(h.queue(), "active"), c.ID).Val()
+				return !n.rdb.HExists(n.ctx, store.Of(n.client).Keys.Of(h.queue(), "active"), c.ID).Val()
 			})
 		}
 	}

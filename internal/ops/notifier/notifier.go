@@ -74,7 +74,7 @@ func (t Target) Check() error {
 		return errors.New("must be the URL itself, not the kind webhook")
 	case t.IsURL():
 		return t.CheckURL()
-	case queue.CheckName("kind", string(t)) != nil:
+	case jobdata.CheckName("kind", string(t)) != nil:
 		return errors.New("must be a URL that begins with https:// or http://, or the name of a kind")
 	}
 	return nil
@@ -132,7 +132,7 @@ const postDirectlyAfter = 2
 func (w *watcher) step(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, lease)
 	defer cancel()
-	if err := w.client.Store().CheckFormat(ctx); err != nil {
+	if err := store.Of(w.client).CheckFormat(ctx); err != nil {
 		return err
 	}
 	if ok, err := w.exchange(ctx, nil); !ok {
@@ -140,7 +140,7 @@ func (w *watcher) step(ctx context.Context) error {
 		return err
 	}
 	if len(w.record.Unsent) == 0 {
-		next, changed := w.history.compare(w.record, w.look(), w.client.Store().Prefix())
+		next, changed := w.history.compare(w.record, w.look(), store.Of(w.client).Prefix())
 		if !changed {
 			return nil
 		}
@@ -158,7 +158,7 @@ func (w *watcher) step(ctx context.Context) error {
 // Redis and the capacity of the queue, because messages matter most then. An id that is already taken means
 // that an earlier try has enqueued the message.
 func (w *watcher) enqueue(ctx context.Context) error {
-	w.client.Store().ForceEnqueues()
+	store.Of(w.client).ForceEnqueues()
 	client := w.client.WithCallOptions(callopts.Options{IgnoreCapacity: true})
 	for _, m := range w.record.Unsent {
 		if w.failedEnqueues >= postDirectlyAfter && w.target.IsURL() {
@@ -194,7 +194,7 @@ func (w *watcher) exchange(ctx context.Context, next *record) (ok bool, err erro
 		revision = rand.Text()
 		text, _ = json.Marshal(next) // plain fields: cannot fail
 	}
-	r, err := w.client.Store().Run(ctx, store.NoticesScript, jobdata.SharedName, w.id, w.lease.Milliseconds(), w.revision, revision, text)
+	r, err := store.Of(w.client).Run(ctx, store.NoticesScript, jobdata.SharedName, w.id, w.lease.Milliseconds(), w.revision, revision, text)
 	switch {
 	case err != nil || r.Status() == "TAKEN":
 		return false, store.WrapError("note problems", err)

@@ -16,6 +16,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
@@ -159,7 +160,7 @@ func TestNextWatcherRepeatsNothingAndLosesNothing(t *testing.T) {
 				}}
 			}
 			first, second := start("a", tt.calls), start("b", 1000)
-			if err := errors.Join(second.client.Store().Register(ctx, Queue), second.client.LimitCapacity(ctx, Queue, 1)); err != nil {
+			if err := errors.Join(store.Of(second.client).Register(ctx, Queue), second.client.SetLimits(ctx, Queue, queue.Limits{Capacity: new(1)})); err != nil {
 				t.Fatal(err) // the capacity must not refuse the second message
 			}
 			if tt.noJobYet {
@@ -169,7 +170,7 @@ func TestNextWatcherRepeatsNothingAndLosesNothing(t *testing.T) {
 			if ok, err := second.exchange(ctx, nil); ok || err != nil {
 				t.Fatalf("the second watcher got the lease of the first: %v", err)
 			}
-			s := second.client.Store()
+			s := store.Of(second.client)
 			s.Redis.HSet(ctx, s.Keys.Shared("notices"), "until", 1)
 			for _, letter = range "xxxx.........." {
 				if err := second.step(ctx); err != nil {
@@ -207,7 +208,7 @@ func TestErrorsDoNotQuoteTheURL(t *testing.T) {
 		receiver.URL + "/moved/SECRET": "answer 302 Found",
 		untrusted.URL + "/SECRET":      "while negotiating TLS: the certificate is not valid",
 	} {
-		err := Target(url).Post()(t.Context(), &queue.Claim{Info: queue.Info{ID: "1", Payload: []byte("{}")}})
+		err := Target(url).Post()(t.Context(), &jobrun.Claim{Info: queue.Info{ID: "1", Payload: []byte("{}")}})
 		if err == nil || err.Error() != want {
 			t.Errorf("%s: error %v, want %s", url, err, want)
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/rules/outage"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/callopts"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -52,8 +53,8 @@ func EnqueueRedisIsBack(ctx context.Context, c *queue.Client, kind string, r out
 	p := overview.Problem{Key: keyNoRedis, Title: fmt.Sprintf("Redis was unreachable for %s.", length(r))}
 	job := queue.Request{Kind: kind, JobOptions: jobOptions}
 	job.Unique, job.UniqueFor, job.UniqueWhile = keyNoRedis, time.Minute, queue.Waiting
-	job.Payload, _ = json.Marshal(outageMessage(c.Store().Prefix(), p, r)) // plain fields: cannot fail
-	c.Store().ForceEnqueues()
+	job.Payload, _ = json.Marshal(outageMessage(store.Of(c).Prefix(), p, r)) // plain fields: cannot fail
+	store.Of(c).ForceEnqueues()
 	_, err := c.WithCallOptions(callopts.Options{IgnoreCapacity: true}).Enqueue(ctx, job)
 	if errors.Is(err, queue.ErrDuplicate) {
 		return nil

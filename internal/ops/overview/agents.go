@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
-	"github.com/kelpiehq/kelpie/queue"
 )
 
 const (
@@ -21,7 +21,7 @@ const nearlyAllSchedules = schedulestore.MaxSchedules * 9 / 10
 
 // agent is what the nodes know of one process of "kelpie cron" from its polls.
 type agent struct {
-	queue.PullWorkerInfo
+	nodestore.PullWorkerInfo
 	lines []string // the first ones; nil if a node had no room to list them
 }
 
@@ -34,7 +34,7 @@ func (a agent) sharesLineWith(other agent) bool {
 }
 
 // agentProblems has the problems that the agents for crontabs cannot report through a schedule.
-func agentProblems(live []queue.NodeInfo) (all []Problem) {
+func agentProblems(live []nodestore.NodeInfo) (all []Problem) {
 	byHost := map[string][]agent{}
 	for _, n := range live {
 		for _, same := range n.PullWorkers {
@@ -83,10 +83,10 @@ func nameInDoubt(host string, a agent) Problem {
 
 // mayBeRenamed reports whether the host of a queue may have been renamed. The advice for an absent
 // host, to remove its schedules, would then do harm.
-func mayBeRenamed(live []queue.NodeInfo, name string) bool {
-	return slices.ContainsFunc(live, func(n queue.NodeInfo) bool {
-		return slices.ContainsFunc(n.PullWorkers, func(same queue.PullWorkersInfo) bool {
-			return slices.ContainsFunc(same.Workers, func(w queue.PullWorkerInfo) bool { return w.FormerHost != "" && cronqueue.Of(w.FormerHost) == name })
+func mayBeRenamed(live []nodestore.NodeInfo, name string) bool {
+	return slices.ContainsFunc(live, func(n nodestore.NodeInfo) bool {
+		return slices.ContainsFunc(n.PullWorkers, func(same nodestore.PullWorkersInfo) bool {
+			return slices.ContainsFunc(same.Workers, func(w nodestore.PullWorkerInfo) bool { return w.FormerHost != "" && cronqueue.Of(w.FormerHost) == name })
 		})
 	})
 }

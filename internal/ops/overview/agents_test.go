@@ -4,17 +4,18 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
 func TestOnlyTwoAgentsThatPollForOneLineAreTwins(t *testing.T) {
 	t.Parallel()
-	at := func(id, address string, lines ...string) queue.NodeInfo {
-		worker := queue.PullWorkerInfo{Name: "cron.db1", AgentID: id, Address: address}
-		return queue.NodeInfo{PullWorkers: []queue.PullWorkersInfo{{Kinds: append(lines, "crontab"), Workers: []queue.PullWorkerInfo{worker}}}}
+	at := func(id, address string, lines ...string) nodestore.NodeInfo {
+		worker := nodestore.PullWorkerInfo{Name: "cron.db1", AgentID: id, Address: address}
+		return nodestore.NodeInfo{PullWorkers: []nodestore.PullWorkersInfo{{Kinds: append(lines, "crontab"), Workers: []nodestore.PullWorkerInfo{worker}}}}
 	}
 	for name, tt := range map[string]struct {
-		other queue.NodeInfo
+		other nodestore.NodeInfo
 		want  string
 	}{
 		"a clone":                       {at("B", "10.0.0.2", "backup", "new"), "They call from 10.0.0.1, 10.0.0.2,"},
@@ -23,7 +24,7 @@ func TestOnlyTwoAgentsThatPollForOneLineAreTwins(t *testing.T) {
 		"an agent with another crontab": {at("B", "10.0.0.1", "other"), ""},
 	} {
 		got := ""
-		for _, p := range agentProblems([]queue.NodeInfo{at("A", "10.0.0.1", "backup"), tt.other}) {
+		for _, p := range agentProblems([]nodestore.NodeInfo{at("A", "10.0.0.1", "backup"), tt.other}) {
 			got += p.Detail
 		}
 		if !strings.HasPrefix(got, tt.want) || (got == "") != (tt.want == "") {

@@ -61,11 +61,11 @@ func first[T any](all []T, n int) []T { return all[:min(n, len(all))] }
 // pipeline of reads as one script call.
 func batchingClient(ctx context.Context, c *queue.Client, b *budget) *queue.Client {
 	front := redis.NewClient(&redis.Options{PoolSize: 1})
-	front.AddHook(batcher{c.Store(), front, b})
+	front.AddHook(batcher{store.Of(c), front, b})
 	context.AfterFunc(ctx, func() { _ = front.Close() })
-	batching, _ := queue.New(front, queue.Options{Prefix: c.Store().Prefix()}) // c has the same prefix
-	batching.Store().Cluster, batching.Store().Sentinel = c.Store().Cluster, c.Store().Sentinel
-	batching.Store().Patience = 0 // a display shows an outage at once
+	batching, _ := queue.New(front, queue.Options{Prefix: store.Of(c).Prefix()}) // c has the same prefix
+	store.Of(batching).Cluster, store.Of(batching).Sentinel = store.Of(c).Cluster, store.Of(c).Sentinel
+	store.Of(batching).Patience = 0 // a display shows an outage at once
 	return batching
 }
 

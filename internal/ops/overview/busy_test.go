@@ -73,7 +73,7 @@ func TestAJobThatIsLeftToOthersSaysWhoLeavesIt(t *testing.T) {
 	w.pass(20 * time.Minute)
 	w.want("stuck:mail:worker", "")
 	row := blame.Streak{Leaves: map[string]blame.Leave{"mail": blame.LeavesOwn}, ViewedAt: w.now.UnixMilli()}
-	check(breakerstore.Of(w.Store()).WriteStreaks(w.ctx, map[string]breakerstore.Streaks{"send": {blame.Worker("web:7"): row, "n2": row}}))
+	check(breakerstore.Of(w).WriteStreaks(w.ctx, map[string]breakerstore.Streaks{"send": {blame.Worker("web:7"): row, "n2": row}}))
 	w.want("", "")
 	if got := w.waitOf("risky"); got.Cause != stuck.Breaker || !strings.HasSuffix(got.For, "one attempt left, and is passed over by pull worker web:7") {
 		t.Errorf("got %+v", got)

@@ -15,6 +15,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/stuck"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -27,9 +28,9 @@ import (
 // cluster is what the reader knows of the shared keys, which belong to no single queue.
 type cluster struct {
 	parts          map[string]part
-	descriptions   map[string]queue.NodeInfo // a cache by JSON text, because parsing is slow for nodes with many queues
-	live           []queue.NodeInfo
-	lost           []queue.LostNode
+	descriptions   map[string]nodestore.NodeInfo // a cache by JSON text, because parsing is slow for nodes with many queues
+	live           []nodestore.NodeInfo
+	lost           []nodestore.LostNode
 	silences       map[string]store.Silence
 	noSweeperSince time.Time // by Redis's clock
 }
@@ -79,24 +80,24 @@ func (r *reader) readCluster(ctx context.Context) error {
 		r.readPart("schedules", []any{versions.Str(0), act.Val()}, func() error { r.schedulesDue = time.Time{}; return nil }),
 		r.readPart("acts", []any{act.Val(), routine.Val()}, func() (err error) { s.AuditLog, err = r.store.AuditLog(ctx, store.MaxAuditEntries); return err }),
 		r.readPart("deaths", death.Val(), func() (err error) { s.Deaths, err = sweepstore.Of(r.store).Deaths(ctx); return err }),
-		r.readPart("lost", []any{ended.Val(), len(live)}, func() (err error) { r.lost, err = r.client.LostNodes(ctx); return err }),
+		r.readPart("lost", []any{ended.Val(), len(live)}, func() (err error) { r.lost, err = nodestore.Of(r.client).LostNodes(ctx); return err }),
 		r.readPart("silences", silenced.Val(), func() (err error) { r.silences, err = r.store.Silences(ctx, s.At); return err }),
 		r.readSweeper(ctx, live, lock.Val(), lockTTL.Val()),
 	)
 	r.live, s.Workers = live, view.PullWorkers(live)
-	s.Served, s.Nodes = stuck.ServedBy(live), view.Map(live, func(n queue.NodeInfo) Node { return Node{n, stateOf(n)} })
+	s.Served, s.Nodes = stuck.ServedBy(live), view.Map(live, func(n nodestore.NodeInfo) Node { return Node{n, stateOf(n)} })
 	for _, n := range r.lost {
 		s.Nodes = slices.DeleteFunc(s.Nodes, func(o Node) bool { return o.Session == n.Session }) // it died between the two reads
-		s.Nodes = append(s.Nodes, Node{queue.NodeInfo{Name: n.Name, Session: n.Session, Heartbeat: n.Heartbeat, HeartbeatAge: s.At.Sub(n.Heartbeat)}, Dead})
+		s.Nodes = append(s.Nodes, Node{nodestore.NodeInfo{Name: n.Name, Session: n.Session, Heartbeat: n.Heartbeat, HeartbeatAge: s.At.Sub(n.Heartbeat)}, Dead})
 	}
 	slices.SortFunc(s.Nodes, func(a, b Node) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Session, b.Session)) })
 	return err
 }
 
-func (r *reader) parseNodes(beats []redis.Z, texts map[string]string, sweeper string, epoch int64) []queue.NodeInfo {
+func (r *reader) parseNodes(beats []redis.Z, texts map[string]string, sweeper string, epoch int64) []nodestore.NodeInfo {
 	parsed := r.descriptions
-	r.descriptions = map[string]queue.NodeInfo{}
-	return view.Map(beats, func(z redis.Z) queue.NodeInfo {
+	r.descriptions = map[string]nodestore.NodeInfo{}
+	return view.Map(beats, func(z redis.Z) nodestore.NodeInfo {
 		session := z.Member.(string)
 		n, ok := parsed[texts[session]]
 		if !ok {
@@ -114,7 +115,7 @@ func (r *reader) parseNodes(beats []redis.Z, texts map[string]string, sweeper st
 }
 
 // stateOf returns the state of a node that is not dead. A node is suspected once it has missed two heartbeats.
-func stateOf(n queue.NodeInfo) NodeState {
+func stateOf(n nodestore.NodeInfo) NodeState {
 	switch {
 	case n.HeartbeatAge > max(2*time.Duration(n.HeartbeatMS)*time.Millisecond, time.Second):
 		return Suspected
@@ -126,20 +127,20 @@ func stateOf(n queue.NodeInfo) NodeState {
 
 // WithoutReplaced leaves out each silent session of a node that is running under another session. Such an old
 // session stays in the list after a crash or a restore, until the sweeper marks it dead.
-func WithoutReplaced(nodes []queue.NodeInfo) []queue.NodeInfo {
+func WithoutReplaced(nodes []nodestore.NodeInfo) []nodestore.NodeInfo {
 	runs := map[string]bool{}
 	for _, n := range nodes {
 		runs[n.Name] = runs[n.Name] || stateOf(n) != Suspected
 	}
-	return filter(nodes, func(n queue.NodeInfo) bool { return stateOf(n) != Suspected || !runs[n.Name] })
+	return filter(nodes, func(n nodestore.NodeInfo) bool { return stateOf(n) != Suspected || !runs[n.Name] })
 }
 
 // readSweeper finds out who the sweeper is, or since when there has been none. value and ttl are the replies of GET
 // and PTTL for the sweeper's lock. If a live node holds the lock and the lock expires as usual, no further read is
 // needed. Otherwise the lock is inspected. If it only blocks the election, its holder is not the sweeper, and loses
 // that mark in live.
-func (r *reader) readSweeper(ctx context.Context, live []queue.NodeInfo, value string, ttl time.Duration) error {
-	holder := slices.IndexFunc(live, func(n queue.NodeInfo) bool { return n.Sweeper })
+func (r *reader) readSweeper(ctx context.Context, live []nodestore.NodeInfo, value string, ttl time.Duration) error {
+	holder := slices.IndexFunc(live, func(n nodestore.NodeInfo) bool { return n.Sweeper })
 	if holder >= 0 && ttl >= 0 && ttl <= view.LockTTL {
 		leader := view.Leader{Epoch: live[holder].Epoch, Holder: live[holder], Alive: true}
 		leader.Found.Kind = "string"
@@ -150,7 +151,7 @@ func (r *reader) readSweeper(ctx context.Context, live []queue.NodeInfo, value s
 	if r.noSweeperSince.IsZero() || r.noSweeperSince.After(r.known.At) {
 		r.noSweeperSince = r.known.At
 	}
-	if !slices.ContainsFunc(live, func(n queue.NodeInfo) bool { return stateOf(n) != Suspected || n.HeartbeatAge < noSweeperFor }) {
+	if !slices.ContainsFunc(live, func(n nodestore.NodeInfo) bool { return stateOf(n) != Suspected || n.HeartbeatAge < noSweeperFor }) {
 		r.noSweeperSince = r.known.At.Add(-noSweeperFor) // no node is left to take the lock
 	}
 	err := r.readPart("sweeper", []any{value, len(live), ttl / time.Second}, func() error {

@@ -8,16 +8,17 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 )
 
 func (w *world) heartbeat(sessions ...string) {
 	for _, session := range sessions {
-		must(w.Store().Heartbeat(w.ctx, store.Heartbeat{Session: session, Info: []byte(`{"workers":10,"queues":{"mail":1}}`)}))
+		must(store.Of(w).Heartbeat(w.ctx, store.Heartbeat{Session: session, Info: []byte(`{"workers":10,"queues":{"mail":1}}`)}))
 	}
 }
 
 func (w *world) holdLock(session string, ttl time.Duration) {
-	check(w.Store().Redis.Set(w.ctx, w.Store().SweeperKey(), strings.Repeat("t", 22)+session, ttl).Err())
+	check(store.Of(w).Redis.Set(w.ctx, store.Of(w).SweeperKey(), strings.Repeat("t", 22)+session, ttl).Err())
 }
 
 func (w *world) wantNodes(want string) *Snapshot {
@@ -50,7 +51,7 @@ func TestAPinnedLockIsNoProblem(t *testing.T) {
 		w.heartbeat("a-1")
 		w.holdLock("a-1", 0)
 		deadline := fmt.Sprint(w.now.Add(view.LockTTL).UnixMilli(), " ", strings.Repeat("t", 22), "a-1")
-		check(w.redis.Set(w.Store().SweeperKey()+":deadline", deadline))
+		check(w.redis.Set(store.Of(w).SweeperKey()+":deadline", deadline))
 		if s := w.snapshot(); has(s.Problems, "sweeper") || !s.Nodes[0].Sweeper {
 			t.Fatalf("problems %+v, sweeper %+v", s.Problems, s.Sweeper)
 		}
@@ -65,10 +66,10 @@ func TestAHeartbeatFromTheFutureIsNotFresh(t *testing.T) {
 	w.jump(-time.Hour)
 	w.heartbeat("a-1")
 	w.wantNodes("a-1 running, b-1 suspected")
-	if age := must(w.Nodes(w.ctx))[1].HeartbeatAge; age != time.Hour {
+	if age := must(nodestore.Of(w).Nodes(w.ctx))[1].HeartbeatAge; age != time.Hour {
 		t.Errorf("the client gives the age %v", age)
 	}
-	must(w.Store().MarkDead(w.ctx, "b-1", last.UnixMilli()))
+	must(store.Of(w).MarkDead(w.ctx, "b-1", last.UnixMilli()))
 	w.jump(lostFor + time.Second)
 	w.heartbeat("a-1")
 	if s := w.wantNodes("a-1 running, b-1 dead"); !has(s.Problems, "lost:b") {

@@ -10,6 +10,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store/deadstore"
 	"github.com/kelpiehq/kelpie/internal/store/historystore"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -200,7 +201,7 @@ func (r *reader) deadGroups() []DeadGroup {
 }
 
 // withCulprits sets Job and Crashed, which depend on the nodes that are failing now. It does not change groups.
-func withCulprits(groups []DeadGroup, live []queue.NodeInfo) []DeadGroup {
+func withCulprits(groups []DeadGroup, live []nodestore.NodeInfo) []DeadGroup {
 	if !slices.ContainsFunc(groups, func(g DeadGroup) bool { return g.crashes != nil }) {
 		return groups
 	}

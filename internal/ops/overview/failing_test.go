@@ -8,15 +8,16 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
 func TestFailingNamesOnlyWhoDoesWorse(t *testing.T) {
-	named := func(worker, text string) queue.BreakerInfo {
-		return queue.BreakerInfo{Open: true, Others: 2, CompletedElsewhere: true, Worker: worker, Error: text}
+	named := func(worker, text string) nodestore.BreakerInfo {
+		return nodestore.BreakerInfo{Open: true, Others: 2, CompletedElsewhere: true, Worker: worker, Error: text}
 	}
 	for name, tt := range map[string]struct {
-		breaker queue.BreakerInfo
+		breaker nodestore.BreakerInfo
 		want    string
 	}{
 		"a node":         {named("", "no"), "failing:vm3 vm3 fails every job of kind resize, and leaves them to 2 other nodes."},
@@ -24,13 +25,13 @@ func TestFailingNamesOnlyWhoDoesWorse(t *testing.T) {
 		"a node crashes": {crashed(named("", "the node died or was cut off")), "failing:vm3 vm3 keeps crashing during jobs of kind resize, and leaves them to 2 other nodes."},
 		"workers crash": {crashed(named("web:*", "worker web:7 was silent for 10s")),
 			"failing:web-workers A pull worker on web keeps crashing during jobs of kind resize, and leaves them to 2 other workers."},
-		"it does not pause":          {queue.BreakerInfo{Others: 1, CompletedElsewhere: true}, "failing:vm3 vm3 fails every job of kind resize, while others complete them."},
-		"nobody has completed a job": {queue.BreakerInfo{Open: true, Others: 2}, ""},
-		"all fail":                   {queue.BreakerInfo{Open: true}, ""},
+		"it does not pause":          {nodestore.BreakerInfo{Others: 1, CompletedElsewhere: true}, "failing:vm3 vm3 fails every job of kind resize, while others complete them."},
+		"nobody has completed a job": {nodestore.BreakerInfo{Open: true, Others: 2}, ""},
+		"all fail":                   {nodestore.BreakerInfo{Open: true}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			tt.breaker.Kind, tt.breaker.Queue = "resize", "images"
-			n := Node{NodeInfo: queue.NodeInfo{Name: "vm3", Breakers: []queue.BreakerInfo{tt.breaker}}}
+			n := Node{NodeInfo: nodestore.NodeInfo{Name: "vm3", Breakers: []nodestore.BreakerInfo{tt.breaker}}}
 			s, got := &Snapshot{Nodes: []Node{n, n}}, ""
 			s.findSymptoms(nil)
 			for _, p := range s.takerProblems() {
@@ -52,13 +53,13 @@ func (mailViewer) MayUse(name string) bool { return name == "mail" }
 func TestManyKindsOfANodeAreOneProblem(t *testing.T) {
 	fail := func(s *scene) {
 		s.node.Name = "vm3"
-		s.node.Breakers = []queue.BreakerInfo{{Kind: "resize", Queue: "images", CompletedElsewhere: true}, {Kind: "send", Queue: "mail", CompletedElsewhere: true}}
+		s.node.Breakers = []nodestore.BreakerInfo{{Kind: "resize", Queue: "images", CompletedElsewhere: true}, {Kind: "send", Queue: "mail", CompletedElsewhere: true}}
 	}
 	silence := func(key string) store.Silence { return store.Silence{Key: key, Until: noon.Add(time.Hour)} }
 	limited := judged(func(s *scene) {
 		fail(s)
-		s.node.LongJobs = []queue.LongJobsInfo{{Kind: "resize", Queue: "images"}}
-		s.node.NeverCompleted = []queue.NeverCompletedInfo{{Kind: "resize", Queue: "images"}}
+		s.node.LongJobs = []nodestore.LongJobsInfo{{Kind: "resize", Queue: "images"}}
+		s.node.NeverCompleted = []nodestore.NeverCompletedInfo{{Kind: "resize", Queue: "images"}}
 	}, store.Silence{}).For(mailViewer{})
 	for want, got := range map[string][]Problem{
 		"of the kinds resize, send,": judged(fail, store.Silence{}).Problems,
@@ -110,7 +111,7 @@ func TestAFullQueueThatIsPausedShallBeResumed(t *testing.T) {
 	}
 }
 
-func crashed(b queue.BreakerInfo) queue.BreakerInfo {
+func crashed(b nodestore.BreakerInfo) nodestore.BreakerInfo {
 	b.Crashed = true
 	return b
 }

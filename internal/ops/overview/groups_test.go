@@ -12,22 +12,23 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
 // exchange calls as a node does. It has all groups counted, which otherwise happens once a second.
 func (s *space) exchange(f jobrun.Fetch) []*jobrun.Claim {
-	check(s.Store().Redis.HDel(s.ctx, s.Store().Key("mail", "meta"), "check").Err())
+	check(store.Of(s).Redis.HDel(s.ctx, store.Of(s).Key("mail", "meta"), "check").Err())
 	return must(s.session.Fetch(s.ctx, "mail", f)).Claims
 }
 
 // enqueueOld adds jobs to a group of the queue mail that were enqueued an hour ago.
 func (s *space) enqueueOld(n int, group string) {
 	for range n {
-		id, key := must(s.Enqueue(s.ctx, queue.Request{Kind: "send", JobOptions: queue.JobOptions{Queue: "mail", Group: group}})), s.Store().Key("mail", "jobs")
-		body := must(s.Store().Redis.HGet(s.ctx, key, id).Result())
+		id, key := must(s.Enqueue(s.ctx, queue.Request{Kind: "send", JobOptions: queue.JobOptions{Queue: "mail", Group: group}})), store.Of(s).Key("mail", "jobs")
+		body := must(store.Of(s).Redis.HGet(s.ctx, key, id).Result())
 		enqueued := strings.Fields(body)[4]
-		check(s.Store().Redis.HSet(s.ctx, key, id, strings.Replace(body, enqueued, fmt.Sprint(jobdata.ParseInt(enqueued)-3_600_000), 1)).Err())
+		check(store.Of(s).Redis.HSet(s.ctx, key, id, strings.Replace(body, enqueued, fmt.Sprint(jobdata.ParseInt(enqueued)-3_600_000), 1)).Err())
 	}
 }
 

@@ -37,7 +37,7 @@ func TestAJobWithoutRoomInItsLaneIsAProblem(t *testing.T) {
 	redistest.Both(t, func(t *testing.T, rdb *redis.Client, _ string) {
 		s := newSpace(t, rdb)
 		job := queue.Request{Kind: "send", JobOptions: queue.JobOptions{Queue: "mail", Group: "a"}}
-		id, waiting := must(s.Enqueue(s.ctx, job)), s.Store().Key("mail", "waiting")
+		id, waiting := must(s.Enqueue(s.ctx, job)), store.Of(s).Key("mail", "waiting")
 		s.exchange(jobrun.Fetch{})
 		last := int64(rdb.ZScore(s.ctx, waiting, id).Val()) | (1<<30 - 2) // as after 535 million jobs
 		check(rdb.Do(s.ctx, "ZADD", waiting, last, id).Err())

@@ -26,14 +26,14 @@ func TestAJobThatIsLeftToOthersNeedsNoMoreWorkers(t *testing.T) {
 		must(s.session.Fetch(s.ctx, "mail", jobrun.Fetch{Settle: []*jobrun.Result{failed}}))
 		must(s.Enqueue(s.ctx, queue.Request{Kind: "send", JobOptions: queue.JobOptions{Queue: "mail"}}))
 		time.Sleep(30 * time.Second)
-		must(s.Store().Heartbeat(s.ctx, store.Heartbeat{Session: "vm1-a", Info: []byte(`{"name":"vm1","queues":{"mail":1},"kinds":["send"],"workers":4}`)}))
+		must(store.Of(s).Heartbeat(s.ctx, store.Heartbeat{Session: "vm1-a", Info: []byte(`{"name":"vm1","queues":{"mail":1},"kinds":["send"],"workers":4}`)}))
 		if got := s.snapshot(); has(got.Problems, "left:mail") {
 			t.Errorf("nobody leaves the job, but the problems are %+v", got.Problems)
 		}
 		time.Sleep(leftPeriod)
 		now := time.Now().UnixMilli()
 		row := blame.Streak{Leaves: map[string]blame.Leave{"mail": blame.LeavesOwn}, LeavesSince: map[string]blame.Millis{"mail": now - 20_000}, ViewedAt: now}
-		if err := breakerstore.Of(s.Store()).WriteStreaks(s.ctx, map[string]breakerstore.Streaks{"send": {"vm1": row}}); err != nil {
+		if err := breakerstore.Of(s).WriteStreaks(s.ctx, map[string]breakerstore.Streaks{"send": {"vm1": row}}); err != nil {
 			t.Fatal(err)
 		}
 		got := s.snapshot()
@@ -55,12 +55,12 @@ func TestAJobSaysThatTheFreeWorkerPausesItsKind(t *testing.T) {
 		id := must(s.Enqueue(s.ctx, queue.Request{Kind: "send", JobOptions: queue.JobOptions{Queue: "mail"}}))
 		time.Sleep(40 * time.Second)
 		info := `{"name":"vm1","pulled":{"mail":["send"]},"breakers":[{"kind":"send","queue":"mail","worker":"w1","error":"no route","open":true,"others":1}]}`
-		must(s.Store().Heartbeat(s.ctx, store.Heartbeat{Session: "vm1-a", Info: []byte(info)}))
+		must(store.Of(s).Heartbeat(s.ctx, store.Heartbeat{Session: "vm1-a", Info: []byte(info)}))
 		got := s.snapshot()
 		if all := fmt.Sprint(got.Problems); !strings.Contains(all, "pause on pull worker w1 after the error “no route”") || strings.Contains(all, "add nodes") {
 			t.Errorf("the problems are %s", all)
 		}
-		if wait := must(stuck.Explain(s.ctx, s.Store(), got.Served, "mail", id))[0]; !strings.Contains(wait.For, "pull worker w1 pauses its kind") {
+		if wait := must(stuck.Explain(s.ctx, store.Of(s), got.Served, "mail", id))[0]; !strings.Contains(wait.For, "pull worker w1 pauses its kind") {
 			t.Errorf("the job waits for %s", wait.For)
 		}
 	})

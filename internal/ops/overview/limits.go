@@ -4,14 +4,14 @@ import (
 	"slices"
 
 	"github.com/kelpiehq/kelpie/internal/ops/limits"
-	"github.com/kelpiehq/kelpie/queue"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 )
 
 // limitProblems warns that a queue may not have the limits that its operator expects. Nodes declare limits in their
 // configuration. Live nodes can disagree about a limit, and a limit stays in force after its app is gone. Package
 // limits finds both cases, and this function converts them to problems, at most one for each queue.
 func (s *Snapshot) limitProblems(isGone func(app string) bool) (all []Problem) {
-	var live []queue.NodeInfo
+	var live []nodestore.NodeInfo
 	for _, n := range s.Nodes {
 		if n.State != Dead {
 			live = append(live, n.NodeInfo)

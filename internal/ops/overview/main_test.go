@@ -13,6 +13,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -33,7 +34,7 @@ type space struct {
 func newSpace(t *testing.T, rdb redis.UniversalClient) *space {
 	c := must(queue.New(rdb, queue.Options{Prefix: redistest.Prefix(t)}))
 	t.Cleanup(func() { _ = c.Close() })
-	return &space{c, t, t.Context(), must(jobrun.NewSession(c.Store(), "n1-a")), newReader(batchingClient(t.Context(), c, &budget{}))}
+	return &space{c, t, t.Context(), must(jobrun.NewSession(store.Of(c), "n1-a")), newReader(batchingClient(t.Context(), c, &budget{}))}
 }
 
 func must[T any](v T, err error) T { return testkit.Must(v, err) }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redisserver"
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/historystore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
@@ -52,14 +53,14 @@ func TestAClusterWithDifferentClocksAndAMasterThatIsAway(t *testing.T) {
 	for i := range 200 {
 		s.enqueue(1, queue.JobOptions{Queue: fmt.Sprint("q", i)})
 	}
-	fold := func() error { return historystore.Of(s.Store()).Fold(s.ctx, names, time.Now().Add(time.Minute)) }
+	fold := func() error { return historystore.Of(s).Fold(s.ctx, names, time.Now().Add(time.Minute)) }
 	check(fold())
 	check(fold())
 	got := s.snapshot()
 	if got.Total.Dead != 6 || got.Total.Waiting != 200 || len(got.Dead) != 3 || len(got.Schedules) != 3 || len(got.Masters) != 3 || got.Counting.Any() {
 		t.Fatalf("got %+v", got)
 	}
-	_, ahead, err := s.Store().Clocks(s.ctx)
+	_, ahead, err := store.Of(s).Clocks(s.ctx)
 	check(err)
 	for _, g := range got.Dead {
 		if recent := got.Queue(g.Queue).History.Hour.Last(5); g.LastHour != 2 || recent.Dead != 2 {
@@ -80,7 +81,7 @@ func TestAClusterWithDifferentClocksAndAMasterThatIsAway(t *testing.T) {
 	if !has(got.Problems, "master") || has(got.Problems, "broken:b") || len(got.Dead) != 2 || !slices.Contains(got.Away, "b") {
 		t.Errorf("got %+v", got)
 	}
-	if err := fold(); err == nil || historystore.HistoryOf(rdb.Get(s.ctx, s.Store().Key("c", "rates")).Val(), time.Time{}).Hour.Sum().Dead != 3 {
+	if err := fold(); err == nil || historystore.HistoryOf(rdb.Get(s.ctx, store.Of(s).Key("c", "rates")).Val(), time.Time{}).Hour.Sum().Dead != 3 {
 		t.Errorf("the fold must go on with c and name b: %v", err)
 	}
 	check(c.Servers()[0].Restart(s.ctx))

@@ -16,6 +16,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/queuestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -67,7 +68,7 @@ func (r *reader) readSizes(ctx context.Context) (bool, error) {
 		return cmp.Or(a.size.at.Compare(b.size.at), cmp.Compare(b.stored(), a.stored()))
 	})
 	old = first(old, sizesPerCall)
-	sizes, err := r.client.Bytes(ctx, view.Map(old, func(q *queueState) string { return q.Name })...)
+	sizes, err := queuestore.Of(r.client).Bytes(ctx, view.Map(old, func(q *queueState) string { return q.Name })...)
 	for i, q := range old {
 		q.size = queueSize{jobs: q.stored(), at: time.Now()}
 		if err == nil {

@@ -25,7 +25,7 @@ func TestAMonitorFollowsChangesAndOutlivesRedis(t *testing.T) {
 	}
 	s.enqueue(1, queue.JobOptions{Queue: "mail"})
 	until("a problem", func(s *Snapshot) bool { return has(s.Problems, "unserved:mail") })
-	check(s.Store().Silence(store.WithActor(s.ctx, "ada"), "unserved", time.Hour))
+	check(store.Of(s).Silence(store.WithActor(s.ctx, "ada"), "unserved", time.Hour))
 	until("its silence", func(s *Snapshot) bool { return len(s.Silenced) == 1 && s.Silenced[0].Silence.Who == "ada" })
 	server.Kill()
 	until("an error beside the last counts", func(s *Snapshot) bool { return s.Err != nil && s.Total.Waiting == 1 })

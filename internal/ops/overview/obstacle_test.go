@@ -32,7 +32,7 @@ func TestAJobThatWaitsBehindAnotherKindSaysSo(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s, jobs := newSpace(t, redistest.Client(t)), make([]queue.Request, tt.count)
-			must(s.Store().Heartbeat(s.ctx, store.Heartbeat{Session: "n1-a", Info: []byte(`{"queues":{},"pulled":{"mail":["send"]}}`)}))
+			must(store.Of(s).Heartbeat(s.ctx, store.Heartbeat{Session: "n1-a", Info: []byte(`{"queues":{},"pulled":{"mail":["send"]}}`)}))
 			s.kill("mail", 1, "no") // so the queue has started a job lately
 			for i := range jobs {
 				jobs[i] = tt.other(i)
@@ -43,14 +43,14 @@ func TestAJobThatWaitsBehindAnotherKindSaysSo(t *testing.T) {
 			for range 3 {
 				s.exchange(jobrun.Fetch{}) // sorts the jobs into their groups
 			}
-			for calls := 0; !must(s.Store().Redis.HExists(s.ctx, s.Store().Key("mail", "meta"), "obstacle").Result()) && calls < 5; calls++ {
+			for calls := 0; !must(store.Of(s).Redis.HExists(s.ctx, store.Of(s).Key("mail", "meta"), "obstacle").Result()) && calls < 5; calls++ {
 				s.exchange(jobrun.Fetch{Want: 1, Kinds: map[string]int{"send": 1, jobdata.AnyKind: 0}})
 			}
 			got := s.snapshot()
 			if all := fmt.Sprintf("%+v", got.Problems); !strings.Contains(all, tt.problem) {
 				t.Errorf("the problems are %s", all)
 			}
-			if wait := must(stuck.Explain(s.ctx, s.Store(), got.Served, "mail", id))[0]; !strings.Contains(wait.For, tt.job) || strings.Contains(wait.For, "priority") {
+			if wait := must(stuck.Explain(s.ctx, store.Of(s), got.Served, "mail", id))[0]; !strings.Contains(wait.For, tt.job) || strings.Contains(wait.For, "priority") {
 				t.Errorf("the job waits for %s", wait.For)
 			}
 		})

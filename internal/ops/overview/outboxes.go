@@ -14,7 +14,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
-	"github.com/kelpiehq/kelpie/queue"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 )
 
 // An outbox is a table in the user's database, whose rows a relay turns into jobs. If the relay fails or is gone,
@@ -63,12 +63,12 @@ type relays struct {
 	err              string   // the error of the first failing relay
 	full             string   // a queue whose rows wait because it is full
 	warning          string
-	rows             queue.OutboxInfo
+	rows             nodestore.OutboxInfo
 }
 
 // add merges the report of one relay. The counts of a failing relay may be old, so they are used only if no relay
 // works.
-func (r *relays) add(node string, o queue.OutboxInfo) {
+func (r *relays) add(node string, o nodestore.OutboxInfo) {
 	r.full, r.warning = cmp.Or(r.full, o.FullQueue), cmp.Or(r.warning, o.Warning)
 	if o.Error != "" {
 		if r.failing = append(r.failing, node); r.err == "" {
@@ -101,7 +101,7 @@ func (s *Snapshot) outboxProblems() (all []Problem) {
 		if byName[name] != nil {
 			continue
 		}
-		var o queue.OutboxInfo
+		var o nodestore.OutboxInfo
 		report := s.outboxReports[name]
 		_ = json.Unmarshal(report.Info, &o) // unreadable fields stay empty
 		silence, waited := s.At.Sub(report.At), time.Duration(max(o.OldestMS, o.HeldMS))*time.Millisecond

@@ -47,7 +47,7 @@ type reader struct {
 }
 
 func newReader(c *queue.Client) *reader {
-	return &reader{client: c, store: c.Store(), known: *emptySnapshot(), cluster: cluster{parts: map[string]part{}}, unread: map[string]failedRead{}}
+	return &reader{client: c, store: store.Of(c), known: *emptySnapshot(), cluster: cluster{parts: map[string]part{}}, unread: map[string]failedRead{}}
 }
 
 // poll reads what must be current: the nodes, and the counts that have changed.

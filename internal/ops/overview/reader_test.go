@@ -16,6 +16,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
+	"github.com/kelpiehq/kelpie/internal/rules/errorcause"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/historystore"
 	"github.com/kelpiehq/kelpie/queue"
@@ -34,8 +35,8 @@ func TestASnapshotAgreesWithTheClient(t *testing.T) {
 		check(s.Pause(store.WithActor(s.ctx, "ada"), "mail"))
 		check(s.SetSchedule(s.ctx, queue.Schedule{Name: "leap", Cron: "0 0 29 2 *", Job: queue.Request{Kind: "send"}}))
 		must(s.RunSchedule(s.ctx, "leap"))
-		check(s.Store().AddQueues(s.ctx, "broken"))
-		check(rdb.Set(s.ctx, s.Store().Key("broken", "dead"), "x", 0).Err())
+		check(store.Of(s).AddQueues(s.ctx, "broken"))
+		check(rdb.Set(s.ctx, store.Of(s).Key("broken", "dead"), "x", 0).Err())
 
 		before, snapshot, after := must(s.Queue(s.ctx, "mail")), must(Read(s.ctx, s.Client, patience)), must(s.Queue(s.ctx, "mail"))
 		got := snapshot.Queue("mail").QueueInfo
@@ -79,7 +80,7 @@ func TestDeadGroupsFollowEveryChange(t *testing.T) {
 		t.Errorf("after one step: %+v, %+v", part.Counting, part.Dead)
 	}
 	for i, ranks := range [][2]int64{{0, 9}, {100, 150}, {-5, -1}, {3, 22}, {0, -1}} {
-		check(rdb.ZRemRangeByRank(s.ctx, s.Store().Key("mail", "dead"), ranks[0], ranks[1]).Err())
+		check(rdb.ZRemRangeByRank(s.ctx, store.Of(s).Key("mail", "dead"), ranks[0], ranks[1]).Err())
 		s.kill("mail", 20, strings.Repeat("x", i))
 		s.wantGroups(fmt.Sprint("without ", ranks))
 	}
@@ -87,7 +88,7 @@ func TestDeadGroupsFollowEveryChange(t *testing.T) {
 		s.kill("mail", 1, fmt.Sprintf("x%c%c", 'a'+i/26, 'a'+i%26))
 	}
 	s.wantGroups("with many causes")
-	check(rdb.Del(s.ctx, s.Store().Key("mail", "dead")).Err())
+	check(rdb.Del(s.ctx, store.Of(s).Key("mail", "dead")).Err())
 	s.wantGroups("without jobs")
 }
 
@@ -112,7 +113,7 @@ func TestEqualErrorsOfManyKindsHaveACauseForEachKind(t *testing.T) {
 		t.Fatalf("%d groups and %d other jobs", len(got.Dead), got.Queues[0].OtherDead)
 	}
 	for _, g := range got.Dead {
-		if code, text := queue.CauseOf(g.Kind, "refused 3 times"); g.Cause != code || g.Error != text || g.Jobs != 1 {
+		if code, text := errorcause.Of(g.Kind, "refused 3 times"); g.Cause != code || g.Error != text || g.Jobs != 1 {
 			t.Fatalf("the group is %+v, want the cause %s", g, code)
 		}
 	}
@@ -146,7 +147,7 @@ func TestADeadGroupSaysThatOtherJobsHaveCompleted(t *testing.T) {
 	must(s.session.Fetch(s.ctx, "mail", jobrun.Fetch{Settle: []*jobrun.Result{claim.Settle("n1", nil)}}))
 	activity, at := &historystore.Activity{Queue: "mail", Kind: "send"}, g.Last.Add(time.Second)
 	activity.Completed(at)
-	check(historystore.Of(s.Store()).SendActivity(s.ctx, []*historystore.Activity{activity}))
+	check(historystore.Of(s).SendActivity(s.ctx, []*historystore.Activity{activity}))
 	if got := s.snapshot().Dead[0].WorksSince; !g.WorksSince.IsZero() || !got.Equal(at) {
 		t.Errorf("works since %v, then since %v; want never, then %v", g.WorksSince, got, at)
 	}
@@ -157,7 +158,7 @@ func TestAKindThatNoPullWorkerAsksForIsUnserved(t *testing.T) {
 	s := newSpace(t, redistest.Client(t))
 	s.enqueue(1, queue.JobOptions{Queue: "mail"})
 	for kind, unserved := range map[string]bool{"sned": true, "send": false, "*": false} {
-		must(s.Store().Heartbeat(s.ctx, store.Heartbeat{Session: "n1-a", Info: []byte(`{"queues":{},"pulled":{"mail":["` + kind + `"]}}`)}))
+		must(store.Of(s).Heartbeat(s.ctx, store.Heartbeat{Session: "n1-a", Info: []byte(`{"queues":{},"pulled":{"mail":["` + kind + `"]}}`)}))
 		got := s.snapshot()
 		if why := got.WhyWaiting(got.Queue("mail")); has(got.Problems, "unserved:mail") != unserved || strings.Contains(why, "kind send") != unserved {
 			t.Errorf("workers ask for %s: %+v, %s", kind, got.Problems, why)
@@ -169,7 +170,7 @@ func TestAPollOfAThousandQueuesTakesFiveCommands(t *testing.T) {
 	t.Parallel()
 	s := newSpace(t, redistest.Client(t))
 	for i := range 1000 {
-		check(s.Store().AddQueues(s.ctx, fmt.Sprint("q", i)))
+		check(store.Of(s).AddQueues(s.ctx, fmt.Sprint("q", i)))
 	}
 	s.read()
 	s.enqueue(1, queue.JobOptions{Queue: "q777"})
@@ -190,16 +191,16 @@ func TestANodeIsSuspectedThenDeadThenBack(t *testing.T) {
 		}
 	}
 	slow := []byte(`{"heartbeat_ms":60000}`)
-	beat := must(s.Store().Heartbeat(s.ctx, store.Heartbeat{Session: "n1-a", Info: slow})).At.Add(-time.Hour).UnixMilli()
+	beat := must(store.Of(s).Heartbeat(s.ctx, store.Heartbeat{Session: "n1-a", Info: slow})).At.Add(-time.Hour).UnixMilli()
 	want(Running)
-	check(rdb.ZAdd(s.ctx, s.Store().Keys.Shared("sessions"), redis.Z{Member: "n1-a", Score: float64(beat)}).Err())
+	check(rdb.ZAdd(s.ctx, store.Of(s).Keys.Shared("sessions"), redis.Z{Member: "n1-a", Score: float64(beat)}).Err())
 	want(Suspected)
 	if got := s.snapshot().Problems; !has(got, "sweeper") {
 		t.Errorf("all nodes are silent, and the problems are %+v", got)
 	}
-	must(s.Store().MarkDead(s.ctx, "n1-a", beat))
+	must(store.Of(s).MarkDead(s.ctx, "n1-a", beat))
 	want(Dead)
-	must(s.Store().Heartbeat(s.ctx, store.Heartbeat{Session: "n1-b", Info: slow}))
+	must(store.Of(s).Heartbeat(s.ctx, store.Heartbeat{Session: "n1-b", Info: slow}))
 	want(Running)
 }
 
@@ -209,12 +210,12 @@ func TestAViewerLearnsNothingOfOtherQueues(t *testing.T) {
 	for _, name := range []string{"mail", "secret"} {
 		s.kill(name, 2, "refused")
 		check(s.SetSchedule(s.ctx, queue.Schedule{Name: name, Cron: "@daily", Job: queue.Request{Kind: "send", JobOptions: queue.JobOptions{Queue: name}}}))
-		check(s.Store().Record(s.ctx, store.AuditEntry{What: store.ActionPause, Queue: name}))
+		check(store.Of(s).Record(s.ctx, store.AuditEntry{What: store.ActionPause, Queue: name}))
 	}
 	info := `{"queues":{"mail":1,"secret":1},"kinds":["secret"],"queue_max":{"secret":1},"kind_max":{"secret":1},"pulled":{"secret":["a"]},"unserved":{"secret":["b"]},` +
 		`"pull_workers":[{"queues":["mail","secret"],"kinds":["secret"],"workers":[{"name":"both"}]},{"queues":["secret"],"workers":[{"name":"secret"}]}]}`
-	now := must(s.Store().Heartbeat(s.ctx, store.Heartbeat{Session: "n1-a", Info: []byte(info)})).At
-	check(historystore.Of(s.Store()).Fold(s.ctx, []string{"mail", "secret"}, now.Add(2*time.Minute)))
+	now := must(store.Of(s).Heartbeat(s.ctx, store.Heartbeat{Session: "n1-a", Info: []byte(info)})).At
+	check(historystore.Of(s).Fold(s.ctx, []string{"mail", "secret"}, now.Add(2*time.Minute)))
 	all := s.snapshot()
 	before := string(must(json.Marshal(all)))
 	some := all.For(onlyQueue("mail"))

@@ -6,7 +6,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/basics/release"
 	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/queue"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 )
 
 // Kelpie supports a rolling upgrade only from one release to the next. A node that is further behind can ignore
@@ -20,13 +20,13 @@ const AdviceOld = "upgrade one release at a time, or stop the old node"
 // TooOld returns the sorted names of the nodes that are more than one release behind this program, or behind the
 // newest of the nodes. A draining node counts, because it can still be the sweeper and serve the API. A silent node
 // does not count, because it may have been replaced already.
-func TooOld(nodes []queue.NodeInfo) []string {
-	names, _ := tooOld(slices.DeleteFunc(slices.Clone(nodes), func(n queue.NodeInfo) bool { return stateOf(n) == Suspected }))
+func TooOld(nodes []nodestore.NodeInfo) []string {
+	names, _ := tooOld(slices.DeleteFunc(slices.Clone(nodes), func(n nodestore.NodeInfo) bool { return stateOf(n) == Suspected }))
 	return names
 }
 
 // tooOld is TooOld for live nodes. It also returns the newest minor version.
-func tooOld(live []queue.NodeInfo) (names []string, newest int) {
+func tooOld(live []nodestore.NodeInfo) (names []string, newest int) {
 	newest = store.MinorFormat
 	for _, n := range live {
 		newest = max(newest, n.MinorFormat)
@@ -42,7 +42,7 @@ func tooOld(live []queue.NodeInfo) (names []string, newest int) {
 
 // releaseProblems returns a problem for each node that is too old.
 func (s *Snapshot) releaseProblems() (all []Problem) {
-	var live []queue.NodeInfo
+	var live []nodestore.NodeInfo
 	for _, n := range s.Nodes {
 		if n.State == Running || n.State == Draining {
 			live = append(live, n.NodeInfo)

@@ -31,7 +31,7 @@ func (s *Snapshot) problem(key string) Problem {
 // remember adds a node of the queue mail that has met some kinds without a handler.
 func (s *space) remember(kinds string) {
 	info := `{"queues":{"mail":1},"kinds":["send"],"workers":4,"unserved":{"mail":[` + kinds + `]}}`
-	must(s.Store().Heartbeat(s.ctx, store.Heartbeat{Session: "n1-a", Info: []byte(info)}))
+	must(store.Of(s).Heartbeat(s.ctx, store.Heartbeat{Session: "n1-a", Info: []byte(info)}))
 }
 
 func TestUnservedNamesOnlyKindsWithOpenJobs(t *testing.T) {
@@ -149,7 +149,7 @@ func TestAnUnfinishedMoveIsNamedUntilItsRepeat(t *testing.T) {
 	w := newWorld(t)
 	w.add(1, queue.JobOptions{ID: "-a"})
 	w.add(1, queue.JobOptions{ID: "b"})
-	must(w.Store().Run(w.ctx, store.EditScript, "mail", "killed", 1, w.now.UnixMilli(), "", "", "", "", "", "secret", "token", "mail", "", "-a", "b"))
+	must(store.Of(w).Run(w.ctx, store.EditScript, "mail", "killed", 1, w.now.UnixMilli(), "", "", "", "", "", "secret", "token", "mail", "", "-a", "b"))
 	w.jump(unfinishedAfter - time.Second)
 	w.want("", "")
 	w.jump(time.Second)

@@ -9,7 +9,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
 	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/queue"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 )
 
 func TestProblemsNameAMachineAndItsCommand(t *testing.T) {
@@ -21,7 +21,7 @@ func TestProblemsNameAMachineAndItsCommand(t *testing.T) {
 	})}
 	r.Lacks = r.LacksOfMachines()
 	s := Snapshot{Reserve: WithNodes(r, []Node{
-		{queue.NodeInfo{Name: "vm1"}, Running}, {queue.NodeInfo{Name: "vm1"}, Dead}, {queue.NodeInfo{Name: "vm3", Gossip: "10.0.0.3:7946"}, Draining},
+		{nodestore.NodeInfo{Name: "vm1"}, Running}, {nodestore.NodeInfo{Name: "vm1"}, Dead}, {nodestore.NodeInfo{Name: "vm3", Gossip: "10.0.0.3:7946"}, Draining},
 	})}
 	got := []string{DescribeMachines(s.Reserve.Machines)}
 	for _, m := range s.Reserve.Machines {
@@ -89,16 +89,16 @@ func TestOnlyItsOwnNodeCountsForAMachine(t *testing.T) {
 	t.Parallel()
 	r := &sentinel.Reserve{Machines: health.Diagnose([]health.Seen{{Facts: health.Facts{Address: "10.0.0.1", Name: "vm1"}}})}
 	for name, tt := range map[string]struct {
-		node queue.NodeInfo
+		node nodestore.NodeInfo
 		want string
 	}{
-		"its own":                     {queue.NodeInfo{Name: "vm1", HTTP: "10.0.0.1:9746"}, "running"},
-		"its own with another name":   {queue.NodeInfo{Name: "vm1-main", HTTP: "10.0.0.1:9746"}, "running"},
-		"and with another port":       {queue.NodeInfo{Name: "first", HTTP: "10.0.0.1:80"}, "running"},
-		"a guest":                     {queue.NodeInfo{Name: "vm1-hookd", Release: "hookd-1"}, "none"},
-		"a guest with the same name":  {queue.NodeInfo{Name: "vm1", Release: "hookd-1"}, "none"},
-		"a guest that has no release": {queue.NodeInfo{Name: "hookd"}, "none"},
-		"a further instance":          {queue.NodeInfo{Name: "vm1-mail", HTTP: "10.0.0.1:9747"}, "none"},
+		"its own":                     {nodestore.NodeInfo{Name: "vm1", HTTP: "10.0.0.1:9746"}, "running"},
+		"its own with another name":   {nodestore.NodeInfo{Name: "vm1-main", HTTP: "10.0.0.1:9746"}, "running"},
+		"and with another port":       {nodestore.NodeInfo{Name: "first", HTTP: "10.0.0.1:80"}, "running"},
+		"a guest":                     {nodestore.NodeInfo{Name: "vm1-hookd", Release: "hookd-1"}, "none"},
+		"a guest with the same name":  {nodestore.NodeInfo{Name: "vm1", Release: "hookd-1"}, "none"},
+		"a guest that has no release": {nodestore.NodeInfo{Name: "hookd"}, "none"},
+		"a further instance":          {nodestore.NodeInfo{Name: "vm1-mail", HTTP: "10.0.0.1:9747"}, "none"},
 	} {
 		tt.node.Gossip = "10.0.0.1:7946"
 		if got := WithNodes(r, []Node{{tt.node, Running}}).Machines[0].Node; got != tt.want {
@@ -111,7 +111,7 @@ func TestANodeThatKeepsCrashingIsAProblemBesideAGuest(t *testing.T) {
 	t.Parallel()
 	for want, unit := range map[string]health.NodeUnit{"vm1: its node keeps crashing": {Restarts: 100}, "vm1: its node has failed": {HasFailed: true}} {
 		r := &sentinel.Reserve{Whole: true, Machines: health.Diagnose([]health.Seen{{Facts: health.Facts{Address: "10.0.0.1", Name: "vm1", NodeUnit: unit}}, {Facts: health.Facts{Name: "vm2"}}})}
-		s := Snapshot{Nodes: []Node{{queue.NodeInfo{Name: "vm1-hookd", Gossip: "10.0.0.1:7946", Release: "hookd-1"}, Running}, {queue.NodeInfo{Name: "vm2"}, Running}}}
+		s := Snapshot{Nodes: []Node{{nodestore.NodeInfo{Name: "vm1-hookd", Gossip: "10.0.0.1:7946", Release: "hookd-1"}, Running}, {nodestore.NodeInfo{Name: "vm2"}, Running}}}
 		s.Reserve = WithNodes(r, s.Nodes)
 		got := (&judgement{Snapshot: &s}).reserveProblems()
 		if len(got) != 1 || got[0].Key != "machine:vm1:node-fails" || !strings.HasPrefix(got[0].Title, want) {

@@ -11,6 +11,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/historystore"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -21,7 +22,7 @@ type scene struct {
 	Snapshot
 	facts
 	q    Queue
-	node queue.NodeInfo
+	node nodestore.NodeInfo
 }
 
 func (s *scene) die(n int64) {
@@ -86,20 +87,20 @@ func (s *scene) block(waiting ...int64) {
 }
 
 func (s *scene) lose(d time.Duration) {
-	s.Nodes = []Node{{queue.NodeInfo{Name: "n2", HeartbeatAge: d}, Dead}}
+	s.Nodes = []Node{{nodestore.NodeInfo{Name: "n2", HeartbeatAge: d}, Dead}}
 }
 
 // twin adds a node with the name of the first, which has run for an hour.
 func (s *scene) twin(age time.Duration) {
 	s.node.Since, s.node.Heartbeat = noon.Add(-time.Hour), noon
-	s.Nodes = []Node{{queue.NodeInfo{Name: s.node.Name, Since: noon.Add(-age), Heartbeat: noon}, Running}}
+	s.Nodes = []Node{{nodestore.NodeInfo{Name: s.node.Name, Since: noon.Add(-age), Heartbeat: noon}, Running}}
 }
 
 // relay adds a node for each report about one outbox.
-func (s *scene) relay(reports ...queue.OutboxInfo) {
+func (s *scene) relay(reports ...nodestore.OutboxInfo) {
 	for i, o := range reports {
 		o.Name = "postgres://db:5432/shop"
-		s.Nodes = append(s.Nodes, Node{queue.NodeInfo{Name: fmt.Sprint("r", i), Outboxes: []queue.OutboxInfo{o}}, Running})
+		s.Nodes = append(s.Nodes, Node{nodestore.NodeInfo{Name: fmt.Sprint("r", i), Outboxes: []nodestore.OutboxInfo{o}}, Running})
 	}
 }
 
@@ -204,27 +205,27 @@ var ruleCases = map[string]struct {
 	}, "schedule:backup", "It hangs."},
 	"a rollout": {func(s *scene) { s.schedules = []scheduler.Problem{{Schedule: "backup", Early: true}} }, "", ""},
 
-	"an outbox is relayed": {func(s *scene) { s.relay(queue.OutboxInfo{Pending: 9, OldestMS: 59_000}) }, "", ""},
+	"an outbox is relayed": {func(s *scene) { s.relay(nodestore.OutboxInfo{Pending: 9, OldestMS: 59_000}) }, "", ""},
 	"two nodes see old rows": {func(s *scene) {
-		s.relay(queue.OutboxInfo{Pending: 1200, OldestMS: 180_000}, queue.OutboxInfo{Pending: 1100, OldestMS: 120_000})
+		s.relay(nodestore.OutboxInfo{Pending: 1200, OldestMS: 180_000}, nodestore.OutboxInfo{Pending: 1100, OldestMS: 120_000})
 	}, "outbox:db-5432-shop", "1,200 pending rows, and the oldest has waited for 3 minutes"},
-	"two nodes see bad rows": {func(s *scene) { s.relay(queue.OutboxInfo{Bad: 2}, queue.OutboxInfo{Bad: 2}) }, "outbox:db-5432-shop:bad", "has 2 bad rows"},
+	"two nodes see bad rows": {func(s *scene) { s.relay(nodestore.OutboxInfo{Bad: 2}, nodestore.OutboxInfo{Bad: 2}) }, "outbox:db-5432-shop:bad", "has 2 bad rows"},
 	"a bad row holds back others": {func(s *scene) {
-		s.relay(queue.OutboxInfo{Bad: 1, Held: 2, HeldMS: 840_000})
+		s.relay(nodestore.OutboxInfo{Bad: 1, Held: 2, HeldMS: 840_000})
 	}, "outbox:db-5432-shop:bad", "hold back 2 later rows"},
-	"a row waits for its id": {func(s *scene) { s.relay(queue.OutboxInfo{Held: 1, Reserved: 1, HeldMS: 840_000}) }, "", ""},
+	"a row waits for its id": {func(s *scene) { s.relay(nodestore.OutboxInfo{Held: 1, Reserved: 1, HeldMS: 840_000}) }, "", ""},
 	"a row waits long for its id": {func(s *scene) {
-		s.relay(queue.OutboxInfo{}, queue.OutboxInfo{Held: 3, Reserved: 1, HeldMS: 900_000})
+		s.relay(nodestore.OutboxInfo{}, nodestore.OutboxInfo{Held: 3, Reserved: 1, HeldMS: 900_000})
 	}, "outbox:db-5432-shop:held", "holds back 3 rows. The oldest has waited for 15 minutes. The id of a cancelled job"},
-	"a relay warns":                {func(s *scene) { s.relay(queue.OutboxInfo{Warning: "row-level security"}) }, "outbox:db-5432-shop:setting", "row-level security"},
+	"a relay warns":                {func(s *scene) { s.relay(nodestore.OutboxInfo{Warning: "row-level security"}) }, "outbox:db-5432-shop:setting", "row-level security"},
 	"a relay runs without a node":  {func(s *scene) { s.reported(0, `{"bad":2}`) }, "outbox:db-5432-shop:bad", "has 2 bad rows"},
 	"the relays restart":           {func(s *scene) { s.reported(110*time.Second, `{"error":"no"}`) }, "", ""},
 	"no relay is left":             {func(s *scene) { s.reported(2*time.Minute, `{}`) }, "outbox:db-5432-shop:relay", "no relay for 2 minutes"},
 	"the last relay left old rows": {func(s *scene) { s.reported(time.Minute, `{"oldest_ms":600000}`) }, "outbox:db-5432-shop:relay", "no relay for"},
-	"a node of 1.4 relays":         {func(s *scene) { s.reported(time.Hour, `{}`); s.relay(queue.OutboxInfo{}) }, "", ""},
+	"a node of 1.4 relays":         {func(s *scene) { s.reported(time.Hour, `{}`); s.relay(nodestore.OutboxInfo{}) }, "", ""},
 	"an outbox is gone":            {func(s *scene) { s.reported(7*24*time.Hour, `{}`) }, "", ""},
 	"failing relays have old counts": {func(s *scene) {
-		s.relay(queue.OutboxInfo{Error: "no", Bad: 1}, queue.OutboxInfo{}, queue.OutboxInfo{Error: "no", Bad: 1})
+		s.relay(nodestore.OutboxInfo{Error: "no", Bad: 1}, nodestore.OutboxInfo{}, nodestore.OutboxInfo{Error: "no", Bad: 1})
 	}, "outbox:db-5432-shop", "fails on r0, r2. The error is “no”. It works on r1."},
 
 	"full":                     {func(s *scene) { s.q.Capacity, s.q.Delayed, s.q.Active = 7, 1, 1 }, "full:mail", "7 open jobs, and its capacity is 7. add workers"},
@@ -235,7 +236,7 @@ var ruleCases = map[string]struct {
 	"the capacity was raised":  {func(s *scene) { s.q.Capacity, s.q.RefusedAt = 11, noon }, "", ""},
 	"the capacity was removed": {func(s *scene) { s.q.RefusedAt = noon }, "", ""},
 	"rows wait for a full queue": {func(s *scene) {
-		s.relay(queue.OutboxInfo{Pending: 9, OldestMS: 60_000, FullQueue: "bulk"})
+		s.relay(nodestore.OutboxInfo{Pending: 9, OldestMS: 60_000, FullQueue: "bulk"})
 	}, "outbox:db-5432-shop", "rows for queue bulk wait because that queue is full. add workers"},
 
 	"paused long":              {func(s *scene) { s.pause(61 * time.Minute) }, "paused:mail", "paused by ada"},
@@ -276,17 +277,17 @@ var ruleCases = map[string]struct {
 
 // join adds a node that is some releases ahead of this program.
 func (s *scene) join(ahead, workers int, state NodeState) {
-	s.Nodes = append(s.Nodes, Node{queue.NodeInfo{Name: "n2", Heartbeat: noon, Workers: workers, MinorFormat: store.MinorFormat + ahead}, state})
+	s.Nodes = append(s.Nodes, Node{nodestore.NodeInfo{Name: "n2", Heartbeat: noon, Workers: workers, MinorFormat: store.MinorFormat + ahead}, state})
 }
 
 func judged(change func(*scene), silence store.Silence) *scene {
-	s := &scene{node: queue.NodeInfo{Name: "n1", Workers: 4, MinorFormat: store.MinorFormat, Queues: map[string]int{"mail": 1}}}
+	s := &scene{node: nodestore.NodeInfo{Name: "n1", Workers: 4, MinorFormat: store.MinorFormat, Queues: map[string]int{"mail": 1}}}
 	s.info = map[string]string{"redis_version": "7.0.0", "aof_enabled": "1", "maxmemory": "100", "used_memory": "79"}
 	s.q = Queue{QueueInfo: queue.QueueInfo{Name: "mail", Waiting: 5}, Nodes: 1, History: historystore.HistoryOf("", noon)}
 	s.q.History.Hour.Slots[0].Completed = 100
 	change(s)
 	s.At, s.Queues, s.silences = noon, []*Queue{&s.q}, map[string]store.Silence{silence.Key: silence}
-	s.Nodes, s.Served = append(s.Nodes, Node{s.node, stateOf(s.node)}), stuck.ServedBy([]queue.NodeInfo{s.node})
+	s.Nodes, s.Served = append(s.Nodes, Node{s.node, stateOf(s.node)}), stuck.ServedBy([]nodestore.NodeInfo{s.node})
 	s.judge(s.facts)
 	return s
 }
@@ -328,7 +329,7 @@ func TestTheHeadlineNamesADeadNodeAtOnce(t *testing.T) {
 }
 
 func TestOutboxesAreHiddenFromViewersOfSomeQueues(t *testing.T) {
-	s := judged(func(s *scene) { s.relay(queue.OutboxInfo{Error: "queue payroll", Bad: 1}) }, store.Silence{})
+	s := judged(func(s *scene) { s.relay(nodestore.OutboxInfo{Error: "queue payroll", Bad: 1}) }, store.Silence{})
 	if some := s.For(onlyQueue("mail")); len(s.Problems) != 2 || len(some.Problems) > 0 || some.Nodes[0].Outboxes != nil {
 		t.Errorf("a viewer of mail sees %+v and %+v, and others see %+v", some.Problems, some.Nodes, s.Problems)
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/stuck"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
-	"github.com/kelpiehq/kelpie/queue"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 )
 
 // Each of the other rules looks for one known trouble. This file has the rule that catches what falls between them.
@@ -58,7 +58,7 @@ func (s *Snapshot) isWaitIntended(q *Queue) bool {
 	if len(nodes) == 0 || slices.ContainsFunc(nodes, func(n Node) bool { return n.Overrunning > 0 }) {
 		return false
 	}
-	isBusy, _ := stuck.Busy(stuck.ServedBy(view.Map(nodes, func(n Node) queue.NodeInfo { return n.NodeInfo })), q.QueueInfo, q.oldestKind)
+	isBusy, _ := stuck.Busy(stuck.ServedBy(view.Map(nodes, func(n Node) nodestore.NodeInfo { return n.NodeInfo })), q.QueueInfo, q.oldestKind)
 	isAtLimit := q.Limit > 0 && q.Active >= q.Limit
 	isFinishing := areDrained(nodes) && slices.ContainsFunc(nodes, func(n Node) bool { return n.Active > 0 })
 	return isAtLimit || isBusy || isFinishing || s.awaitsPullWorker(q, nodes)

@@ -54,14 +54,14 @@ func newWorld(t *testing.T) *world {
 func (w *world) jump(d time.Duration) {
 	w.now = w.now.Add(d)
 	w.redis.SetTime(w.now)
-	must(w.Store().Now(w.ctx)) // or the next command would be too old
+	must(store.Of(w).Now(w.ctx)) // or the next command would be too old
 }
 
 // pass lets time pass while the sweeper works.
 func (w *world) pass(d time.Duration) {
 	w.jump(d)
-	must(sweepstore.Of(w.Store()).Promote(w.ctx, "mail", 1))
-	check(historystore.Of(w.Store()).Fold(w.ctx, []string{"mail"}, w.now))
+	must(sweepstore.Of(w).Promote(w.ctx, "mail", 1))
+	check(historystore.Of(w).Fold(w.ctx, []string{"mail"}, w.now))
 }
 
 func (w *world) add(n int, o queue.JobOptions) {
@@ -86,13 +86,13 @@ func (w *world) repeat(n int, d time.Duration, f func()) {
 
 // noteLongWait counts a job that has started after over 10 minutes, as a node does.
 func (w *world) noteLongWait() {
-	w.redis.HSet(w.Store().Key("mail", "minutes"), fmt.Sprint(w.now.Unix()/60, " w7"), "1")
+	w.redis.HSet(store.Of(w).Key("mail", "minutes"), fmt.Sprint(w.now.Unix()/60, " w7"), "1")
 }
 
 // problems are those of a first look, without those of the missing sweeper and of miniredis.
 func (w *world) problems() []Problem {
 	info := `{"queues":{"mail":1},"kinds":["send"],"workers":4,"heartbeat_ms":1000,"minor_format":` + fmt.Sprint(store.MinorFormat) + w.node + `}`
-	must(w.Store().Heartbeat(w.ctx, store.Heartbeat{Session: "n1-a", Info: []byte(info)}))
+	must(store.Of(w).Heartbeat(w.ctx, store.Heartbeat{Session: "n1-a", Info: []byte(info)}))
 	r := newReader(batchingClient(w.ctx, w.Client, &budget{}))
 	r.flowSearch.whole = true
 	check(r.poll(w.ctx, nil))
@@ -125,7 +125,7 @@ func (w *world) limitGroups(rate string) {
 }
 
 func (w *world) limitQueue(l queue.Limits) {
-	check(w.Store().AddQueues(w.ctx, "mail"))
+	check(store.Of(w).AddQueues(w.ctx, "mail"))
 	check(w.SetLimits(w.ctx, "mail", l))
 }
 
@@ -417,7 +417,7 @@ func TestTheSearchFindsOneStuckGroupAmongMany(t *testing.T) {
 	for i := range 20_000 {
 		others = append(others, fmt.Sprint("user-", i), fmt.Sprint(i+9, " 1 0 9000000000000000 0 1"))
 	}
-	check(s.Store().Redis.HSet(s.ctx, s.Store().Key("mail", "groups"), others...).Err())
+	check(store.Of(s).Redis.HSet(s.ctx, store.Of(s).Key("mail", "groups"), others...).Err())
 	if got := s.snapshot(); !has(got.Problems, "stuck:mail:head") || got.Queue("mail").CountingStuck {
 		t.Fatalf("got %+v", got.Problems)
 	}

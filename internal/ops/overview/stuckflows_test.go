@@ -8,6 +8,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/features/flows"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/ops/stuck"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -66,7 +67,7 @@ var flowCases = map[string]func(w *world){
 		check(f.Retry(w.ctx))
 		w.sweep(0)
 		w.want("", "")
-		if w.redis.Exists(w.Store().Keys.Flow("", "failing")) {
+		if w.redis.Exists(store.Of(w).Keys.Flow("", "failing")) {
 			w.t.Error("the flow is still listed as failing")
 		}
 	},
@@ -102,7 +103,7 @@ func TestAFlowThatDoesNotAdvanceIsAProblem(t *testing.T) {
 
 // putBehindOthers lists more flows before the only running one than the first steps of a search read.
 func (w *world) putBehindOthers() {
-	running := w.Store().Keys.Flow("", "running")
+	running := store.Of(w).Keys.Flow("", "running")
 	must(w.redis.ZAdd(running, 1e6, must(w.redis.ZMembers(running))[0]))
 	for i := range 2 * firstFlowSteps * flowsPerStep {
 		must(w.redis.ZAdd(running, float64(i+1), fmt.Sprint("other", i)))

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -14,7 +15,7 @@ import (
 func (w *world) addSuspects(n int) {
 	for range n {
 		id := must(w.Enqueue(w.ctx, queue.Request{Kind: "send", JobOptions: queue.JobOptions{Queue: "mail"}}))
-		w.redis.HSet(w.Store().Key("mail", "tries"), id, fmt.Sprintf("0 2 0 2\n%d 1 n1 stalled \"its node died\"", w.now.UnixMilli()))
+		w.redis.HSet(store.Of(w).Key("mail", "tries"), id, fmt.Sprintf("0 2 0 2\n%d 1 n1 stalled \"its node died\"", w.now.UnixMilli()))
 	}
 }
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/queue"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 )
 
 type viewerOfNoQueue struct{}
@@ -19,7 +19,7 @@ func TestATokenIsOneProblemForAllNodes(t *testing.T) {
 	t.Parallel()
 	now := time.Date(2027, 3, 1, 12, 0, 0, 0, time.UTC)
 	node := func(name string, state NodeState, expiring map[string]time.Time, plain ...string) Node {
-		return Node{queue.NodeInfo{Name: name, MinorFormat: store.MinorFormat, ExpiringTokens: expiring, PlainTokens: plain}, state}
+		return Node{nodestore.NodeInfo{Name: name, MinorFormat: store.MinorFormat, ExpiringTokens: expiring, PlainTokens: plain}, state}
 	}
 	s := Snapshot{At: now, Nodes: []Node{
 		node("b", Running, map[string]time.Time{"shop": now.AddDate(0, 0, 9), "old": now}, "shop", "cluster"),

@@ -10,6 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -59,7 +60,7 @@ func TestTheHeadlineSaysWhatCannotBeRead(t *testing.T) {
 	for key, want := range map[string]string{"deaths": "the state of the cluster is unknown", "outboxes": "the state of the outboxes is unknown"} {
 		rdb := redistest.Client(t)
 		s := newSpace(t, rdb)
-		check(rdb.Set(s.ctx, s.Store().Keys.Shared(key), "of another program", 0).Err())
+		check(rdb.Set(s.ctx, store.Of(s).Keys.Shared(key), "of another program", 0).Err())
 		got := s.snapshot()
 		if !strings.Contains(got.Headline(), want) || !strings.Contains(got.Unknown[0].Why, key) {
 			t.Errorf("with a wrong key %s the headline is %q, and unknown is %+v", key, got.Headline(), got.Unknown)

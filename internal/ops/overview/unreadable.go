@@ -7,14 +7,14 @@ import (
 	"strings"
 
 	"github.com/kelpiehq/kelpie/internal/ops/view"
-	"github.com/kelpiehq/kelpie/queue"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 )
 
 const ruleUnreadable Rule = "unreadable"
 
 // unreadableJobs sums up what the nodes report of one kind in a queue.
 type unreadableJobs struct {
-	example        queue.UnreadableJobsInfo
+	example        nodestore.UnreadableJobsInfo
 	nodes          []string
 	putOff, stored int64
 	isPartial      bool
@@ -46,7 +46,7 @@ func (j *judgement) unreadableProblems() (all []Problem) {
 
 // add adds up the jobs that the nodes have put off, since each node counts other jobs. Samples of the stored jobs
 // contain the same jobs, so the largest sample counts.
-func (sum *unreadableJobs) add(node string, u queue.UnreadableJobsInfo) {
+func (sum *unreadableJobs) add(node string, u nodestore.UnreadableJobsInfo) {
 	if !slices.Contains(sum.nodes, node) {
 		sum.nodes = append(sum.nodes, node)
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store/historystore"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -115,12 +116,12 @@ func (s *Snapshot) unservedQueue(q *Queue) *Problem {
 
 // mayBeMisspelt reports whether a queue that no node serves may have a misspelt name. That is unlikely if jobs have
 // ever run in the queue.
-func mayBeMisspelt(q queue.QueueInfo, served queue.Served) bool {
+func mayBeMisspelt(q queue.QueueInfo, served nodestore.Served) bool {
 	return q.Totals.Claimed == 0 && served.Nodes() > 0
 }
 
 // AdviceNoNode says what to do about a queue that no node serves.
-func AdviceNoNode(q queue.QueueInfo, served queue.Served) string {
+func AdviceNoNode(q queue.QueueInfo, served nodestore.Served) string {
 	if mayBeMisspelt(q, served) {
 		return "correct the name where these jobs are enqueued, or start a node or a pull worker for them"
 	}

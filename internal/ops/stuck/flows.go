@@ -7,6 +7,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/features/flows"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -67,12 +68,12 @@ func OfFlow(ctx context.Context, c *queue.Client, f *flows.Flow) (map[string]Wai
 	if f.State != flows.Running {
 		return nil, nil
 	}
-	nodes, err := c.Nodes(ctx)
+	nodes, err := nodestore.Of(c).Nodes(ctx)
 	var steps map[*flows.Flow]map[string]Wait
 	if err == nil {
-		steps, err = Steps(ctx, c.Store(), ServedBy(nodes), []*flows.Flow{f})
+		steps, err = Steps(ctx, store.Of(c), ServedBy(nodes), []*flows.Flow{f})
 	}
-	if isUnreadable(c.Store(), err) { // the flow itself can still be shown
+	if isUnreadable(store.Of(c), err) { // the flow itself can still be shown
 		err = nil
 	}
 	return steps[f], err

@@ -10,6 +10,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
+	"github.com/kelpiehq/kelpie/internal/rules/errorcause"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -400,7 +401,7 @@ func (s *scene) behindHead(j *job, head job, group string) (f finding, troubled 
 	case head.tries.Snoozes > 0:
 		f.what, f.since = f.what+", which snoozes", latest(f.since, millis(head.tries.SnoozedAt))
 	case spent > 0 && len(failures) > 0:
-		f.what, f.after = fmt.Sprintf("%s, whose attempt %d has failed with “%s”", f.what, spent, jobdata.Shorten(queue.ErrorLine(failures[0].Error), 200)), afterFailedHead
+		f.what, f.after = fmt.Sprintf("%s, whose attempt %d has failed with “%s”", f.what, spent, jobdata.Shorten(errorcause.Line(failures[0].Error), 200)), afterFailedHead
 		if spent <= len(failures) { // Redis keeps only the most recent failures
 			f.since = latest(f.since, failures[spent-1].At)
 		}

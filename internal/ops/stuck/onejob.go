@@ -6,6 +6,8 @@ import (
 	"errors"
 
 	"github.com/kelpiehq/kelpie/internal/ops/view"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -45,7 +47,7 @@ func Why(ctx context.Context, c *queue.Client, r queue.Record) (Answer, error) {
 	}
 	a, err := readAnswer(ctx, c, r)
 	needsNoWord := r.State != queue.Waiting && r.State != queue.Delayed
-	canDoWithout := needsNoWord && isUnreadable(c.Store(), err)
+	canDoWithout := needsNoWord && isUnreadable(store.Of(c), err)
 	if canDoWithout || errors.Is(err, queue.ErrWrongType) {
 		return Answer{}, nil
 	}
@@ -56,22 +58,22 @@ func Why(ctx context.Context, c *queue.Client, r queue.Record) (Answer, error) {
 // Answer and no error if Redis refuses the read or a master is away.
 func OfJob(ctx context.Context, c *queue.Client, r queue.Record) (Answer, error) {
 	a, err := Why(ctx, c, r)
-	if isUnreadable(c.Store(), err) {
+	if isUnreadable(store.Of(c), err) {
 		return Answer{}, nil
 	}
 	return a, err
 }
 
 func readAnswer(ctx context.Context, c *queue.Client, r queue.Record) (a Answer, err error) {
-	nodes, err := c.Nodes(ctx)
+	nodes, err := nodestore.Of(c).Nodes(ctx)
 	if err != nil {
 		return a, err
 	}
-	s, jobs, _, err := look(ctx, c.Store(), r.Queue, cursors{}, []string{r.ID})
+	s, jobs, _, err := look(ctx, store.Of(c), r.Queue, cursors{}, []string{r.ID})
 	if err != nil {
 		return a, err
 	}
-	waits, err := s.judgeAll(ctx, c.Store(), ServedBy(nodes), jobs)
+	waits, err := s.judgeAll(ctx, store.Of(c), ServedBy(nodes), jobs)
 	if err != nil {
 		return a, err
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -13,10 +14,10 @@ func TestTheWordForWhatAJobWaitsFor(t *testing.T) {
 	type info = queue.QueueInfo
 	type group = queue.GroupInfo
 	noon := time.Date(2027, 1, 1, 12, 0, 0, 0, time.UTC)
-	serving := []queue.NodeInfo{{Queues: map[string]int{"mail": 1}, Kinds: []string{"send"}}}
-	otherKind := []queue.NodeInfo{{Queues: map[string]int{"mail": 1}, Kinds: []string{"print"}}}
-	failing := []queue.NodeInfo{{
-		Queues: map[string]int{"mail": 1}, Kinds: []string{"send"}, Breakers: []queue.BreakerInfo{{Kind: "send", Queue: "mail", Open: true}},
+	serving := []nodestore.NodeInfo{{Queues: map[string]int{"mail": 1}, Kinds: []string{"send"}}}
+	otherKind := []nodestore.NodeInfo{{Queues: map[string]int{"mail": 1}, Kinds: []string{"print"}}}
+	failing := []nodestore.NodeInfo{{
+		Queues: map[string]int{"mail": 1}, Kinds: []string{"send"}, Breakers: []nodestore.BreakerInfo{{Kind: "send", Queue: "mail", Open: true}},
 	}}
 	waiting, delayed := queue.Record{State: queue.Waiting}, queue.Record{State: queue.Delayed, DueAt: noon.Add(time.Hour)}
 	forSignal := queue.Record{State: queue.Delayed, WaitsFor: "approved"}
@@ -29,7 +30,7 @@ func TestTheWordForWhatAJobWaitsFor(t *testing.T) {
 
 	for name, tt := range map[string]struct {
 		job    queue.Record
-		nodes  []queue.NodeInfo
+		nodes  []nodestore.NodeInfo
 		queue  info
 		group  *group
 		leftBy []blame.Taker

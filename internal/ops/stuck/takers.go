@@ -11,6 +11,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/breakerstore"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -27,12 +28,12 @@ const (
 
 // Served holds the live nodes, and the queues and kinds that they serve.
 type Served struct {
-	queue.Served
-	Live []queue.NodeInfo `json:"-"` // not filtered by the queues that a viewer may see
+	nodestore.Served
+	Live []nodestore.NodeInfo `json:"-"` // not filtered by the queues that a viewer may see
 }
 
-// ServedBy is queue.ServedBy, and keeps the nodes.
-func ServedBy(nodes []queue.NodeInfo) Served { return Served{queue.ServedBy(nodes), nodes} }
+// ServedBy is nodestore.ServedBy, and keeps the nodes.
+func ServedBy(nodes []nodestore.NodeInfo) Served { return Served{nodestore.ServedBy(nodes), nodes} }
 
 // Busy reports whether all takers of a kind in a queue run as many jobs as they may. If a taker has free workers
 // but has reached a limit, setting is the name of that limit.
@@ -88,7 +89,7 @@ func LimitHolder(served Served, q queue.QueueInfo) (holder, advice string) {
 
 // Pausing returns an open breaker that leaves a kind of a queue to healthy takers, and the node that reports it. b
 // is nil if there is no such breaker.
-func Pausing(served Served, name, kind string) (node string, b *queue.BreakerInfo) {
+func Pausing(served Served, name, kind string) (node string, b *nodestore.BreakerInfo) {
 	for _, n := range served.Live {
 		for _, b := range n.Breakers {
 			if b.Open && b.Others > 0 && b.Queue == name && b.Kind == kind {
@@ -100,7 +101,7 @@ func Pausing(served Served, name, kind string) (node string, b *queue.BreakerInf
 }
 
 // AdvicePausing is for jobs that wait because some of their takers pause.
-func AdvicePausing(b *queue.BreakerInfo) string {
+func AdvicePausing(b *nodestore.BreakerInfo) string {
 	if b.Crashed {
 		return "look at its log and its memory; it works again when it completes a job"
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
 	"github.com/kelpiehq/kelpie/internal/store/deadstore"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -15,12 +16,12 @@ import (
 // Crashed names the nodes or workers that a dead job has probably crashed, such as "vm8 and vm10", or returns "".
 // failures are the job's last failures, newest first. A crash is not blamed on the job if the live nodes report
 // that the crashed node or worker is failing itself.
-func Crashed(failures []queue.Failure, live []queue.NodeInfo) string {
+func Crashed(failures []queue.Failure, live []nodestore.NodeInfo) string {
 	return deadstore.Crashed(failures, func(f queue.Failure) bool { return isNamed(f, live) })
 }
 
 // isNamed reports whether an attempt ran on a node or worker that keeps failing while others complete their jobs.
-func isNamed(f queue.Failure, live []queue.NodeInfo) bool {
+func isNamed(f queue.Failure, live []nodestore.NodeInfo) bool {
 	for _, n := range live {
 		for _, b := range n.Breakers {
 			isSame := b.Worker == f.Worker || b.Worker == blame.HostOf(f.Worker)
@@ -36,7 +37,7 @@ func isNamed(f queue.Failure, live []queue.NodeInfo) bool {
 // RetryWarning returns a warning about the first dead job that matches f and has probably crashed nodes or workers,
 // or "" if there is no such job. It ignores errors, because the retry itself will report them.
 func RetryWarning(ctx context.Context, c *queue.Client, name string, f queue.Filter) string {
-	live, _ := c.Nodes(ctx)
+	live, _ := nodestore.Of(c).Nodes(ctx)
 	warning := func(r *queue.Record) string {
 		if crashed := Crashed(r.Errors, live); crashed != "" && r.State == queue.Dead {
 			return "Job " + r.ID + " probably crashed " + crashed + ". A retry can do that again."

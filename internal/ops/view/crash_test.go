@@ -3,6 +3,7 @@ package view
 import (
 	"testing"
 
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -11,9 +12,9 @@ func TestCrashed(t *testing.T) {
 	on := func(node, text string) queue.Failure {
 		return queue.Failure{Node: node, Reason: queue.ReasonStalled, Error: text}
 	}
-	live := []queue.NodeInfo{
-		{Name: "sick", Breakers: []queue.BreakerInfo{{CompletedElsewhere: true}}},
-		{Name: "a", Breakers: []queue.BreakerInfo{{Open: true}, {Worker: "web:*", CompletedElsewhere: true}}},
+	live := []nodestore.NodeInfo{
+		{Name: "sick", Breakers: []nodestore.BreakerInfo{{CompletedElsewhere: true}}},
+		{Name: "a", Breakers: []nodestore.BreakerInfo{{Open: true}, {Worker: "web:*", CompletedElsewhere: true}}},
 	}
 	restarted := queue.Failure{Node: "b", Worker: "web:7", Reason: queue.ReasonStalled, Error: "worker web:7 was silent for 30s"}
 	for name, tt := range map[string]struct {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/lock"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -63,10 +64,10 @@ type Unreadable struct {
 	LacksHandler bool   `json:"lacks_handler,omitempty" doc:"Only the former release has a handler for them."`
 }
 
-func unreadableOf(u queue.UnreadableJobsInfo) Unreadable { return Unreadable(u) }
+func unreadableOf(u nodestore.UnreadableJobsInfo) Unreadable { return Unreadable(u) }
 
 // NodeOf returns the JSON of a node.
-func NodeOf(n queue.NodeInfo) Node {
+func NodeOf(n nodestore.NodeInfo) Node {
 	return Node{
 		Name: n.Name, Session: n.Session, Version: n.Version,
 		Queues:       append([]string{}, slices.Sorted(maps.Keys(n.Queues))...),
@@ -80,7 +81,7 @@ func NodeOf(n queue.NodeInfo) Node {
 }
 
 // QueuesOf returns the sorted queues that a node serves itself, or for pull workers.
-func QueuesOf(n queue.NodeInfo) []string {
+func QueuesOf(n nodestore.NodeInfo) []string {
 	return union(slices.Sorted(maps.Keys(n.Queues)), slices.Sorted(maps.Keys(n.Pulled)))
 }
 
@@ -111,28 +112,28 @@ type Lock struct {
 type Leader struct {
 	Found  lock.Found
 	Epoch  int64
-	nodes  []queue.NodeInfo
-	Holder queue.NodeInfo // the node that holds the lock; only Session and Name are set if it is not alive
+	nodes  []nodestore.NodeInfo
+	Holder nodestore.NodeInfo // the node that holds the lock; only Session and Name are set if it is not alive
 	Alive  bool
 }
 
 // ReadLeader reads the lock and finds its holder.
 func ReadLeader(ctx context.Context, c *queue.Client) (r Leader, err error) {
-	if r.Found, err = lock.Look(ctx, c.Store().Redis, c.Store().SweeperKey()); err != nil {
+	if r.Found, err = lock.Look(ctx, store.Of(c).Redis, store.Of(c).SweeperKey()); err != nil {
 		return r, store.WrapError("read the lock", err)
 	}
-	r.Epoch, err = c.Store().Redis.Get(ctx, c.Store().Key("cluster", "epoch")).Int64()
+	r.Epoch, err = store.Of(c).Redis.Get(ctx, store.Of(c).Key("cluster", "epoch")).Int64()
 	if err != nil && !errors.Is(err, redis.Nil) {
 		return r, store.WrapError("read the epoch", err)
 	}
-	if r.nodes, err = c.Nodes(ctx); err != nil {
+	if r.nodes, err = nodestore.Of(c).Nodes(ctx); err != nil {
 		return r, err
 	}
 	session, ok := lock.SessionOf(r.Found.Value)
 	if !ok {
 		return r, nil
 	}
-	r.Holder = queue.NodeInfo{Session: session, Name: jobdata.NodeName(session)}
+	r.Holder = nodestore.NodeInfo{Session: session, Name: jobdata.NodeName(session)}
 	for _, n := range r.nodes {
 		if n.Session == session {
 			r.Holder, r.Alive = n, true

@@ -11,6 +11,8 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store/breakerstore"
 	"github.com/kelpiehq/kelpie/internal/store/historystore"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
+	"github.com/kelpiehq/kelpie/internal/store/queuestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -30,14 +32,14 @@ type QueueFacts struct {
 
 // ReadQueueFacts adds the serving nodes and the memory to the counts of each queue. If kinds is set, it also counts
 // the jobs by kind.
-func ReadQueueFacts(ctx context.Context, c *queue.Client, infos []queue.QueueInfo, kinds bool) ([]QueueFacts, queue.Served, error) {
-	nodes, err := c.Nodes(ctx)
+func ReadQueueFacts(ctx context.Context, c *queue.Client, infos []queue.QueueInfo, kinds bool) ([]QueueFacts, nodestore.Served, error) {
+	nodes, err := nodestore.Of(c).Nodes(ctx)
 	if err != nil {
-		return nil, queue.Served{}, err
+		return nil, nodestore.Served{}, err
 	}
-	served := queue.ServedBy(nodes)
+	served := nodestore.ServedBy(nodes)
 	names := Map(infos, func(q queue.QueueInfo) string { return q.Name })
-	bytes, err := c.Bytes(ctx, names...)
+	bytes, err := queuestore.Of(c).Bytes(ctx, names...)
 	if err != nil && !errors.Is(err, queue.ErrRefused) {
 		return nil, served, err
 	}
@@ -58,12 +60,12 @@ func ReadQueueFacts(ctx context.Context, c *queue.Client, infos []queue.QueueInf
 
 // unservedKinds returns the kinds of a queue for which nodes have reported a missing handler. Nodes remember such a
 // kind after its jobs are gone, so kinds without jobs are left out. If the count fails, all kinds are returned.
-func unservedKinds(ctx context.Context, c *queue.Client, name string, served queue.Served) []string {
+func unservedKinds(ctx context.Context, c *queue.Client, name string, served nodestore.Served) []string {
 	kinds := served.UnservedKinds(name)
 	if len(kinds) == 0 {
 		return nil
 	}
-	counts, err := historystore.Of(c.Store()).CountKinds(ctx, name, kinds, historystore.KindCounts{})
+	counts, err := historystore.Of(c).CountKinds(ctx, name, kinds, historystore.KindCounts{})
 	if err != nil {
 		return kinds
 	}
@@ -239,8 +241,8 @@ type Kind struct {
 	Served bool   `json:"served"`
 }
 
-func kindsOf(ctx context.Context, c *queue.Client, q QueueFacts, served queue.Served) ([]Kind, error) {
-	infos, err := c.Kinds(ctx, q.Name)
+func kindsOf(ctx context.Context, c *queue.Client, q QueueFacts, served nodestore.Served) ([]Kind, error) {
+	infos, err := queuestore.Of(c).Kinds(ctx, q.Name)
 	views := make([]Kind, len(infos))
 	for i, k := range infos {
 		views[i] = Kind{Kind: k.Kind, Jobs: k.Jobs, Served: served.Kind(q.Name, k.Kind)}

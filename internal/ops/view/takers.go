@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
-	"github.com/kelpiehq/kelpie/queue"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 )
 
 // A taker is a node or a pull worker that takes jobs. Nodes report when a taker keeps failing the jobs of a kind,
@@ -25,7 +25,7 @@ type Breaker struct {
 	Worker             string `json:"worker,omitempty" doc:"The pull worker that fails, HOST:* for those that keep restarting on a host, or * for nodes and workers that keep getting new names. Without it the handler of the node fails."`
 }
 
-func breakerOf(b queue.BreakerInfo) Breaker {
+func breakerOf(b nodestore.BreakerInfo) Breaker {
 	return Breaker{b.Kind, b.Queue, b.Error, Time(b.Since), Time(b.FailedAt), b.Crashed, b.Open, b.CompletedElsewhere, b.Worker}
 }
 
@@ -37,7 +37,7 @@ type NeverCompleted struct {
 	OthersDoBetter bool   `json:"others_do_better" doc:"It has failed many jobs, while another node or worker has completed a new one."`
 }
 
-func neverCompletedOf(k queue.NeverCompletedInfo) NeverCompleted { return NeverCompleted(k) }
+func neverCompletedOf(k nodestore.NeverCompletedInfo) NeverCompleted { return NeverCompleted(k) }
 
 // LongJobs is the JSON of jobs that seem to hang.
 type LongJobs struct {
@@ -50,7 +50,7 @@ type LongJobs struct {
 	Worker      string `json:"worker,omitempty" doc:"The pull worker that runs them. Without it the node does."`
 }
 
-func longJobsOf(l queue.LongJobsInfo) LongJobs {
+func longJobsOf(l nodestore.LongJobsInfo) LongJobs {
 	return LongJobs{l.Kind, l.Queue, l.Jobs, Time(l.Since), l.HoldsLimit, l.HoldsGroups, l.Worker}
 }
 
@@ -71,7 +71,7 @@ func Taker(node, worker string) string {
 
 // NodeTroubles returns short notes about a node, such as "failing resize". A kind is called failing only if other
 // takers complete it. Otherwise an open breaker is called pausing.
-func NodeTroubles(n queue.NodeInfo) (notes []string) {
+func NodeTroubles(n nodestore.NodeInfo) (notes []string) {
 	add := func(note, worker string) {
 		if worker != "" {
 			note += "[" + Visible(worker) + "]"
@@ -99,7 +99,7 @@ func NodeTroubles(n queue.NodeInfo) (notes []string) {
 
 // AdviceLong says what to do about jobs that seem to hang. It advises a stop, because a drain would wait for these
 // jobs, and after a restart new jobs would hang too.
-func AdviceLong(node string, l queue.LongJobsInfo) string {
+func AdviceLong(node string, l nodestore.LongJobsInfo) string {
 	return "if they hang, stop " + Taker("node "+node, l.Worker) + " until the cause is removed: once it has stopped, its jobs start again elsewhere, " +
 		"unless they have only one attempt; to see them: kelpie jobs list -q " + l.Queue + " --state active"
 }

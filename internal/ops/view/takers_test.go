@@ -6,15 +6,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kelpiehq/kelpie/queue"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 )
 
 func TestANodeIsFailingOnlyIfOthersComplete(t *testing.T) {
-	n := queue.NodeInfo{
-		Breakers: []queue.BreakerInfo{{Kind: "a", CompletedElsewhere: true, FailedAt: time.Now()}, {Kind: "b", Open: true}, {Kind: "c"}},
-		LongJobs: []queue.LongJobsInfo{{Kind: "d", Worker: "web:7"}},
+	n := nodestore.NodeInfo{
+		Breakers: []nodestore.BreakerInfo{{Kind: "a", CompletedElsewhere: true, FailedAt: time.Now()}, {Kind: "b", Open: true}, {Kind: "c"}},
+		LongJobs: []nodestore.LongJobsInfo{{Kind: "d", Worker: "web:7"}},
 
-		NeverCompleted: []queue.NeverCompletedInfo{{Kind: "e", OthersDoBetter: true}},
+		NeverCompleted: []nodestore.NeverCompletedInfo{{Kind: "e", OthersDoBetter: true}},
 	}
 	if got := strings.Join(NodeTroubles(n), ", "); got != "failing a, pausing b, long d[web:7]" {
 		t.Errorf("got %s", got)

@@ -10,7 +10,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
-	"github.com/kelpiehq/kelpie/queue"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 )
 
 // Pull workers do not talk to Redis, so only the nodes that they call know about them. Each node lists its callers
@@ -33,7 +33,7 @@ type PullWorker struct {
 
 // PullWorkers returns the pull workers of these nodes, sorted by name. A worker that calls several nodes is listed
 // once.
-func PullWorkers(nodes []queue.NodeInfo) []PullWorker {
+func PullWorkers(nodes []nodestore.NodeInfo) []PullWorker {
 	byName := map[string]PullWorker{}
 	for _, n := range nodes {
 		for _, same := range n.PullWorkers {

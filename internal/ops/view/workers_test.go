@@ -5,18 +5,18 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kelpiehq/kelpie/queue"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 )
 
-func nodeWith(session, queueName string, workers ...queue.PullWorkerInfo) queue.NodeInfo {
-	same := queue.PullWorkersInfo{Queues: []string{queueName}, Kinds: []string{queueName + ".send"}, Workers: workers}
-	return queue.NodeInfo{Session: session, HeartbeatAge: 100 * time.Millisecond, PullWorkers: []queue.PullWorkersInfo{same}}
+func nodeWith(session, queueName string, workers ...nodestore.PullWorkerInfo) nodestore.NodeInfo {
+	same := nodestore.PullWorkersInfo{Queues: []string{queueName}, Kinds: []string{queueName + ".send"}, Workers: workers}
+	return nodestore.NodeInfo{Session: session, HeartbeatAge: 100 * time.Millisecond, PullWorkers: []nodestore.PullWorkersInfo{same}}
 }
 
 func TestAWorkerOfTwoNodesCountsOnce(t *testing.T) {
-	nodes := []queue.NodeInfo{
-		nodeWith("a", "mail", queue.PullWorkerInfo{Name: "web:7:2", Slots: 3, Jobs: 2, SilentMS: 5000}, queue.PullWorkerInfo{Name: "old", Address: "10.0.0.1", Jobs: 4}),
-		nodeWith("b", "hooks", queue.PullWorkerInfo{Name: "web:7:2", Jobs: 2}),
+	nodes := []nodestore.NodeInfo{
+		nodeWith("a", "mail", nodestore.PullWorkerInfo{Name: "web:7:2", Slots: 3, Jobs: 2, SilentMS: 5000}, nodestore.PullWorkerInfo{Name: "old", Address: "10.0.0.1", Jobs: 4}),
+		nodeWith("b", "hooks", nodestore.PullWorkerInfo{Name: "web:7:2", Jobs: 2}),
 	}
 	workers := PullWorkers(nodes)
 	got, _ := json.Marshal(Map(WithWorkers(Map(nodes, NodeOf), workers), func(n Node) []PullWorker { return n.PullWorkers }))

@@ -20,6 +20,8 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
+	"github.com/kelpiehq/kelpie/internal/store/redisurl"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/node"
@@ -97,7 +99,7 @@ func (w *world) until(what string, ok func() bool) {
 }
 
 func (w *world) counts(name string) queue.QueueInfo {
-	all, _ := w.jobs.Store().Describe(w.ctx, name)
+	all, _ := store.Of(w.jobs).Describe(w.ctx, name)
 	return append(all, queue.QueueInfo{})[0]
 }
 
@@ -152,7 +154,7 @@ func TestAddressesNameTheirFaults(t *testing.T) {
 			t.Errorf("%s: %v, want %q and no password", address, err, want)
 		}
 	}
-	if _, got, err := queue.Endpoints("rediss+cluster://a, [::1]:7000/0"); fmt.Sprint(got) != "[a:6379 [::1]:7000]" {
+	if _, got, err := redisurl.Endpoints("rediss+cluster://a, [::1]:7000/0"); fmt.Sprint(got) != "[a:6379 [::1]:7000]" {
 		t.Errorf("servers %v, %v", got, err)
 	}
 	w := &world{t: t, ctx: t.Context()}
@@ -177,14 +179,14 @@ func TestManyQueuesWithTheLeastRights(t *testing.T) {
 	for i := range on {
 		w.ok("give the right", w.admin(i).ACLSetUser(w.ctx, "least", strings.Fields(string(line)+" on")...).Err())
 	}
-	w.ok("optional rights", w.jobs.Store().CheckOptional(w.ctx))
+	w.ok("optional rights", store.Of(w.jobs).CheckOptional(w.ctx))
 	var names []string
 	for i := range store.MaxBlocking + 8 {
 		names = append(names, fmt.Sprint("q", i))
 		w.enqueue("quick", queue.JobOptions{Queue: names[i], ID: "1", Await: true})
 	}
 	woken, waiter := map[string]bool{"": true}, must(queue.Open(w.url, func(o *redis.Options) { o.PoolSize = 50 }))
-	waits := w.client(waiter).Store()
+	waits := store.Of(w.client(waiter))
 	w.until("each token is taken", func() bool {
 		woken[must(waits.WaitForJobs(w.ctx, names, time.Second))] = true
 		return len(woken) > len(names)
@@ -228,11 +230,11 @@ func TestEachMasterHasItsClock(t *testing.T) {
 	for _, name := range on {
 		w.enqueue("quick", queue.JobOptions{Queue: name, Delay: time.Hour})
 	}
-	for i, due := range sweepstore.Of(w.jobs.Store()).NextDue(w.ctx, on) {
+	for i, due := range sweepstore.Of(w.jobs).NextDue(w.ctx, on) {
 		if due.In.Round(5*time.Minute) != time.Hour {
 			t.Errorf("wrong due time: %+v", due)
 		}
-		if got := time.Until(time.UnixMilli(must(w.jobs.Store().ServerTime(w.ctx, on[i])))); got.Round(5*time.Minute) != ahead(i) {
+		if got := time.Until(time.UnixMilli(must(store.Of(w.jobs).ServerTime(w.ctx, on[i])))); got.Round(5*time.Minute) != ahead(i) {
 			t.Errorf("commands to master %d carry the wrong clock: %v ahead", i, got)
 		}
 	}
@@ -270,9 +272,9 @@ func TestAFailoverStartsAReconciliation(t *testing.T) {
 	w.start(on...)
 	w.hold(on[0])
 	w.enqueue("quick", queue.JobOptions{Queue: on[0], ID: "lost", Delay: time.Hour})
-	s := w.jobs.Store()
+	s := store.Of(w.jobs)
 	w.ok("make it active", s.Redis.Eval(w.ctx, "redis.call('DEL', KEYS[1]) return redis.call('HSET', KEYS[2], 'lost', ARGV[1])",
-		s.Keys.List(on[0], []string{"delayed", "active"}), "1 "+must(w.jobs.Nodes(w.ctx))[0].Session).Err())
+		s.Keys.List(on[0], []string{"delayed", "active"}), "1 "+must(nodestore.Of(w.jobs).Nodes(w.ctx))[0].Session).Err())
 	w.ok("fail over", w.admin(redisserver.Masters).ClusterFailover(w.ctx).Err())
 	w.until("the job runs again", func() bool { return w.counts(on[0]).Totals.Completed == 1 })
 }
@@ -318,7 +320,7 @@ func TestTheSweeperGoesOnWhileAMasterIsAway(t *testing.T) {
 	w.start(on[home])
 	w.Servers()[1].Pause()
 	defer w.Servers()[1].Resume()
-	s := w.jobs.Store()
+	s := store.Of(w.jobs)
 	must(s.Heartbeat(w.ctx, store.Heartbeat{Session: "n2-1"}))
 	must(must(jobrun.NewSession(s, "n2-1")).Fetch(w.ctx, on[0], jobrun.Fetch{Want: 1}))
 	must(s.Heartbeat(w.ctx, store.Heartbeat{Session: "n2-1", Bye: true}))

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redisserver"
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -84,6 +85,6 @@ func TestTheTimeoutsOfTheAddressApply(t *testing.T) {
 		conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
 		return slowConn{conn}, err
 	})
-	_, err := far.Store().Info(w.ctx)
+	_, err := store.Of(far).Info(w.ctx)
 	w.ok("ask the masters", err)
 }

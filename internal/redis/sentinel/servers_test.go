@@ -21,6 +21,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/redisurl"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -55,7 +56,7 @@ func start(t *testing.T, name string) *servers {
 	t.Cleanup(func() { _ = all.Close() })
 	s := &servers{Sentinel: all, t: t, master: testkit.Must(all.Master(t.Context()))}
 	s.replicas = slices.DeleteFunc(slices.Clone(all.Servers()), func(r *redisserver.Server) bool { return r == s.master })
-	_, s.addrs, _ = queue.Endpoints(all.URL())
+	_, s.addrs, _ = redisurl.Endpoints(all.URL())
 	return s
 }
 
@@ -126,14 +127,14 @@ func TestOneMachineMayBeSilentButNotTwo(t *testing.T) {
 	testkit.Check(t, enqueue(ctx, patient, "second"))
 	testkit.Check(t, patient.Signal(ctx, "default", "second", "go", nil))
 	s.replicas[1].Pause()
-	rdb := c.Store().Redis
+	rdb := store.Of(c).Redis
 	together(map[string]func() error{
 		"a write":        func() error { return rdb.Incr(ctx, "n").Err() },
 		"an enqueue":     func() error { return enqueue(ctx, c, "third") },
 		"a signal":       func() error { return c.Signal(ctx, "default", "first", "go", nil) },
 		"a read":         func() error { return rdb.HLen(ctx, "kelpie:{default}:jobs").Err() },
 		"an empty reply": func() error { return rdb.Get(ctx, "none").Err() },
-		"a transaction":  func() error { return c.Store().ForceTx(ctx, func(p store.Pipe) { p.HSet(ctx, "{a}", "f", 1) }) },
+		"a transaction":  func() error { return store.Of(c).ForceTx(ctx, func(p store.Pipe) { p.HSet(ctx, "{a}", "f", 1) }) },
 	}, func(name string, err error) {
 		if !queue.IsUnknown(err) {
 			t.Errorf("%s without replicas: %v, want an unknown outcome", name, err)
@@ -157,7 +158,7 @@ func TestACallThatWritesNothingWaitsForAReplicaToo(t *testing.T) {
 	c := s.client(s.URL(), time.Minute)
 	s.waitForReserve(c, "")
 	testkit.Check(t, enqueue(ctx, c, "first"))
-	rdb := c.Store().Redis
+	rdb := store.Of(c).Redis
 	testkit.Eventually(t, "a read is confirmed", func() bool { return rdb.Exists(ctx, "none").Err() == nil })
 	for _, replica := range s.replicas {
 		replica.Pause()
@@ -171,7 +172,7 @@ func TestACallThatWritesNothingWaitsForAReplicaToo(t *testing.T) {
 func TestConcurrentCallsShareConfirmationsButNoErrors(t *testing.T) {
 	s, ctx := start(t, confirmed), t.Context()
 	c := s.client(s.URL(), time.Minute)
-	rdb := c.Store().Redis
+	rdb := store.Of(c).Redis
 	testkit.Check(t, rdb.HSet(ctx, "hash", "f", 1).Err())
 	const callers, rounds = 100, 20
 	before := s.count("publish")
@@ -216,7 +217,7 @@ func TestLargeCallsLeaveAConnectionToHeartbeats(t *testing.T) {
 func TestCallsWaitForTheNextMaster(t *testing.T) {
 	s, ctx := start(t, confirmed), t.Context()
 	c := s.client(s.URL(), time.Minute)
-	testkit.Check(t, errors.Join(enqueue(ctx, c, "signalled"), enqueue(ctx, c, "cancelled"), c.Store().NoteMaster(ctx, c.Store().Sentinel.Master())))
+	testkit.Check(t, errors.Join(enqueue(ctx, c, "signalled"), enqueue(ctx, c, "cancelled"), store.Of(c).NoteMaster(ctx, store.Of(c).Sentinel.Master())))
 	s.master.Kill()
 	fresh := s.client(s.URL(), time.Minute)
 	together(map[string]func() error{
@@ -234,11 +235,11 @@ func TestCallsWaitForTheNextMaster(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	})
-	next := c.Store().Sentinel.Master()
+	next := store.Of(c).Sentinel.Master()
 	for range 2 {
-		testkit.Check(t, c.Store().Repeat(ctx, func() error { return c.Store().NoteMaster(ctx, next) }))
+		testkit.Check(t, store.Of(c).Repeat(ctx, func() error { return store.Of(c).NoteMaster(ctx, next) }))
 	}
-	if acts, err := c.Store().AuditLog(ctx, 10); len(acts) != 1 || acts[0].Target != next || !strings.HasSuffix(acts[0].Detail, s.master.Addr()) {
+	if acts, err := store.Of(c).AuditLog(ctx, 10); len(acts) != 1 || acts[0].Target != next || !strings.HasSuffix(acts[0].Detail, s.master.Addr()) {
 		t.Errorf("the audit log has %+v, %v", acts, err)
 	}
 }
@@ -266,7 +267,7 @@ func TestAUserWhoCannotConfirmIsRefusedBeforeItWrites(t *testing.T) {
 	if err := enqueue(ctx, c, "a"); !errors.Is(err, queue.ErrFull) || queue.IsUnknown(err) {
 		t.Errorf("an enqueue on a full Redis: %v", err)
 	}
-	testkit.Check(t, c.Store().Silence(ctx, "memory", time.Hour)) // it is confirmed there too
+	testkit.Check(t, store.Of(c).Silence(ctx, "memory", time.Hour)) // it is confirmed there too
 }
 
 func TestOtherSentinelsConfirmNothingButShowTheirReserve(t *testing.T) {

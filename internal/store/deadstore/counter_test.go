@@ -41,11 +41,11 @@ func newSpace(t testing.TB) *space {
 	rdb := redistest.Dedicated(t).Client(t)
 	c := must(queue.New(rdb, queue.Options{}))
 	t.Cleanup(func() { _ = c.Close() })
-	check(c.Store().AddQueues(t.Context(), "mail", "other"))
+	check(store.Of(c).AddQueues(t.Context(), "mail", "other"))
 	return &space{Client: c, t: t, ctx: t.Context(), rdb: rdb, began: time.Now().Add(-30 * time.Minute).UnixMilli()}
 }
 
-func (s *space) key(name string) string { return s.Store().Key("mail", name) }
+func (s *space) key(name string) string { return store.Of(s).Key("mail", name) }
 
 // bury writes n dead jobs with seven causes. Ten jobs at a time have died in the same millisecond.
 func (s *space) bury(n int) {
@@ -120,7 +120,7 @@ var changes = map[string]func(s *space, rank int){
 	"the same by release 1.9":         func(s *space, rank int) { s.asRelease19(func() { s.renameElsewhere(s.idAt(rank)) }) },
 	"the oldest jobs are trimmed": func(s *space, _ int) {
 		limit := s.rdb.ZCard(s.ctx, s.key("dead")).Val() - 70
-		must(s.Store().Run(s.ctx, store.TrimScript, "mail", 1, limit, 0, 0, 0, 1))
+		must(store.Of(s).Run(s.ctx, store.TrimScript, "mail", 1, limit, 0, 0, 0, 1))
 	},
 	"the clock is set back, and a job dies in place of a removed one": func(s *space, rank int) {
 		old := s.deadAt(rank)
@@ -138,7 +138,7 @@ func (s *space) step(c *deadstore.Counter, n int) {
 	}
 	for ; n > 0 && !c.IsDone(); n-- {
 		args := append([]any{"strict", len(deadstore.Keys)}, c.Request()...)
-		c.Apply(must(deadstore.Script.Run(s.ctx, s.rdb, s.Store().Keys.List("mail", deadstore.Keys), args)).List(2).List(0))
+		c.Apply(must(deadstore.Script.Run(s.ctx, s.rdb, store.Of(s).Keys.List("mail", deadstore.Keys), args)).List(2).List(0))
 	}
 }
 

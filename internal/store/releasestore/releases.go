@@ -31,7 +31,7 @@ const (
 type Store struct{ *store.Store }
 
 // Of returns them for a store.
-func Of(s *store.Store) Store { return Store{s} }
+func Of(owner store.Owner) Store { return Store{store.Of(owner)} }
 
 // Release is a program together with what a node serves with it. One program can have several, such as one as a web
 // server and one as a worker.

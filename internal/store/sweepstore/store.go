@@ -12,4 +12,4 @@ import "github.com/kelpiehq/kelpie/internal/store"
 type Store struct{ *store.Store }
 
 // Of returns the calls of this package for the namespace of s. It does no I/O and allocates nothing.
-func Of(s *store.Store) Store { return Store{s} }
+func Of(owner store.Owner) Store { return Store{store.Of(owner)} }

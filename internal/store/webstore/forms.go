@@ -16,7 +16,7 @@ const FormsKept = time.Hour
 type Store struct{ *store.Store }
 
 // Of returns the calls for a store.
-func Of(s *store.Store) Store { return Store{s} }
+func Of(owner store.Owner) Store { return Store{store.Of(owner)} }
 
 func (s Store) formKey(id string) string { return s.Keys.Shared("form:" + id) }
 

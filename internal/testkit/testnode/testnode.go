@@ -15,6 +15,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/kelpiehq/kelpie/internal/basics/access"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/queue"
@@ -64,7 +65,7 @@ func Start(t testing.TB, jobs *queue.Client, cfg node.Config, changes ...func(*n
 	stop = sync.OnceValue(func() error { cancel(); return <-ended })
 	t.Cleanup(func() { _ = stop() })
 	testkit.Eventually(t, "the node has an address", func() bool {
-		nodes, _ := jobs.Nodes(ctx)
+		nodes, _ := nodestore.Of(jobs).Nodes(ctx)
 		for _, n := range nodes {
 			if n.Name == cfg.Name && n.HTTP != "" {
 				url = "http://" + n.HTTP

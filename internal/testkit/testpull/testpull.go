@@ -22,7 +22,7 @@ type Gateway struct{ Service pull.Service }
 
 // Lease polls with the given changes to a request for one job of the default queue. It fails
 // the test if no job comes, unless change sets another wait.
-func (g Gateway) Lease(t *testing.T, change func(*pull.Request)) []*queue.Claim {
+func (g Gateway) Lease(t *testing.T, change func(*pull.Request)) []*jobrun.Claim {
 	t.Helper()
 	r := pull.Request{Queues: []string{"default"}, Max: 1, Wait: patience, Silence: time.Hour, Worker: "w1"}
 	if change != nil {
@@ -36,7 +36,7 @@ func (g Gateway) Lease(t *testing.T, change func(*pull.Request)) []*queue.Claim 
 }
 
 // Settle sends the result of a job.
-func (g Gateway) Settle(t *testing.T, c *queue.Claim, result error) store.Ack {
+func (g Gateway) Settle(t *testing.T, c *jobrun.Claim, result error) store.Ack {
 	t.Helper()
 	acks, err := g.Service.Settle(t.Context(), []pull.Settlement{{Lease: pull.LeaseOf(c), Err: result}})
 	testkit.Check(t, err)
@@ -44,7 +44,7 @@ func (g Gateway) Settle(t *testing.T, c *queue.Claim, result error) store.Ack {
 }
 
 // Beat sends a heartbeat for a job.
-func (g Gateway) Beat(t *testing.T, c *queue.Claim) store.Ack {
+func (g Gateway) Beat(t *testing.T, c *jobrun.Claim) store.Ack {
 	t.Helper()
 	acks, err := g.Service.Heartbeat(t.Context(), []pull.Heartbeat{{Lease: pull.LeaseOf(c)}})
 	testkit.Check(t, err)
@@ -80,13 +80,13 @@ func (j Jobs) enqueue(o queue.JobOptions) string {
 }
 
 // LeaseFrom enqueues a job in an empty queue, and leases it.
-func (j Jobs) LeaseFrom(g Gateway, name string, silence time.Duration) *queue.Claim {
+func (j Jobs) LeaseFrom(g Gateway, name string, silence time.Duration) *jobrun.Claim {
 	j.enqueue(queue.JobOptions{Queue: name})
 	return g.Lease(j.T, func(r *pull.Request) { r.Queues, r.Silence = []string{name}, silence })[0]
 }
 
 // LeaseDurable is LeaseFrom for a durable lease.
-func (j Jobs) LeaseDurable(g Gateway, silence time.Duration, o queue.JobOptions) *queue.Claim {
+func (j Jobs) LeaseDurable(g Gateway, silence time.Duration, o queue.JobOptions) *jobrun.Claim {
 	j.enqueue(o)
 	return g.Lease(j.T, DurablePoll(o.Queue, silence))[0]
 }
@@ -113,9 +113,9 @@ func (j Jobs) AwaitStalls(name, id string, stalls int) (r queue.Record) {
 
 // Orphan lets a session without a node lease the next job of a queue. The node can then die at
 // any moment of the test.
-func (j Jobs) Orphan(session, name string, silence time.Duration) *queue.Claim {
+func (j Jobs) Orphan(session, name string, silence time.Duration) *jobrun.Claim {
 	j.T.Helper()
-	ctx, s := j.T.Context(), j.Client.Store()
+	ctx, s := j.T.Context(), store.Of(j.Client)
 	own := testkit.Must(jobrun.NewSession(s, session))
 	own.Sequence(name).N = time.Now().UnixMicro()
 	reply, err := own.Fetch(ctx, name, jobrun.Fetch{Want: 1, Suspects: jobrun.Room{Free: 1, All: 1}})
@@ -133,14 +133,14 @@ func (j Jobs) Orphan(session, name string, silence time.Duration) *queue.Claim {
 // EndSession sends the last heartbeat of a session. If it runs, it is lost.
 func (j Jobs) EndSession(session string) {
 	j.T.Helper()
-	_, err := j.Client.Store().Heartbeat(j.T.Context(), store.Heartbeat{Session: session, Bye: true})
+	_, err := store.Of(j.Client).Heartbeat(j.T.Context(), store.Heartbeat{Session: session, Bye: true})
 	testkit.Check(j.T, err)
 }
 
 // Traces lists the keys of the default queue that know an id.
 func (j Jobs) Traces(id string) (found []string) {
 	j.T.Helper()
-	ctx, s := j.T.Context(), j.Client.Store()
+	ctx, s := j.T.Context(), store.Of(j.Client)
 	keys, err := s.Redis.Keys(ctx, s.Keys.Of("default", "*")).Result()
 	testkit.Check(j.T, err)
 	for _, key := range keys {

@@ -14,6 +14,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/kelpiehq/kelpie/internal/features/pull"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/ops/notifier"
 	"github.com/kelpiehq/kelpie/node/internal/conns"
 	"github.com/kelpiehq/kelpie/node/internal/gossip"
@@ -91,14 +92,14 @@ func (s *Set) Start(ctx context.Context) (stop func(), err error) {
 }
 
 // handler returns the handler for the jobs of notifications, or nil if this node has none.
-func (s *Set) handler() queue.Handler {
+func (s *Set) handler() jobrun.Handler {
 	switch target := s.env.Target; {
 	case target.IsURL():
 		return target.Post()
 	case s.env.Handlers.Of(target.Kind()) == nil:
 		return nil
 	}
-	return func(ctx context.Context, c *queue.Claim) error { // a reload may replace it
+	return func(ctx context.Context, c *jobrun.Claim) error { // a reload may replace it
 		if h := s.env.Handlers.Of(c.Kind); h != nil {
 			return h(ctx, c)
 		}

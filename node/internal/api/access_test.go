@@ -9,8 +9,8 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/basics/access"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/node"
-	"github.com/kelpiehq/kelpie/queue"
 )
 
 func TestAnUpgradeOpensNothing(t *testing.T) {
@@ -71,18 +71,18 @@ func TestATokenSeesAndChangesOnlyItsQueues(t *testing.T) {
 func TestATokenSeesFailingKindsOnlyInItsQueues(t *testing.T) {
 	t.Parallel()
 	c := newSite(t).start("n1")
-	info := must(json.Marshal(queue.NodeInfo{
+	info := must(json.Marshal(nodestore.NodeInfo{
 		Name:           "n2",
-		Breakers:       []queue.BreakerInfo{{Kind: "hidden-a", Queue: "hidden"}, {Kind: "mail-a", Queue: "mail"}},
-		LongJobs:       []queue.LongJobsInfo{{Kind: "hidden-b", Queue: "hidden"}, {Kind: "mail-b", Queue: "mail"}},
-		NeverCompleted: []queue.NeverCompletedInfo{{Kind: "hidden-c", Queue: "hidden"}, {Kind: "mail-c", Queue: "mail"}},
+		Breakers:       []nodestore.BreakerInfo{{Kind: "hidden-a", Queue: "hidden"}, {Kind: "mail-a", Queue: "mail"}},
+		LongJobs:       []nodestore.LongJobsInfo{{Kind: "hidden-b", Queue: "hidden"}, {Kind: "mail-b", Queue: "mail"}},
+		NeverCompleted: []nodestore.NeverCompletedInfo{{Kind: "hidden-c", Queue: "hidden"}, {Kind: "mail-c", Queue: "mail"}},
 		Pulled:         map[string][]string{"hidden": {"a"}},
-		PullWorkers: []queue.PullWorkersInfo{
-			{Queues: []string{"hidden"}, Workers: []queue.PullWorkerInfo{{Name: "hidden-d"}}},
-			{Queues: []string{"hidden", "mail"}, Kinds: []string{"hidden-e"}, Workers: []queue.PullWorkerInfo{{Name: "mail-d"}}},
+		PullWorkers: []nodestore.PullWorkersInfo{
+			{Queues: []string{"hidden"}, Workers: []nodestore.PullWorkerInfo{{Name: "hidden-d"}}},
+			{Queues: []string{"hidden", "mail"}, Kinds: []string{"hidden-e"}, Workers: []nodestore.PullWorkerInfo{{Name: "mail-d"}}},
 		},
 	}))
-	must(c.jobs.Store().Heartbeat(t.Context(), store.Heartbeat{Session: "n2-a", Info: info}))
+	must(store.Of(c.jobs).Heartbeat(t.Context(), store.Heartbeat{Session: "n2-a", Info: info}))
 	c.until("GET /v1/nodes", `"n2"`)
 	c.as("mail").do("GET /v1/nodes", "").want(200, "mail-a", "mail-b", "mail-c", "mail-d").without("hidden")
 	c.do("GET /v1/nodes", "").want(200, "hidden-a", "hidden-b", "hidden-c", "hidden-d", "hidden-e")

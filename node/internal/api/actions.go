@@ -316,7 +316,7 @@ func (c *call) checkEmptyGroup(body []byte, in manyJobs, a admin.JobAction) (war
 	const rule = `leave the field out for all groups, or send "-" for the jobs without one`
 	alone := !in.Searches() && !slices.ContainsFunc(admin.Fields, func(f admin.Field) bool { return f.Name != "group" && sent[f.Name] != nil })
 	if alone && in.Expect != nil && a.Name != admin.Retry.Name {
-		start, err := c.client.Store().Snapshot(c.ctx, c.queue())
+		start, err := store.Of(c.client).Snapshot(c.ctx, c.queue())
 		if err != nil {
 			return "", problemOf(err, false)
 		} else if start.Grouped {

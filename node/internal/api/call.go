@@ -19,6 +19,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/basics/access"
 	"github.com/kelpiehq/kelpie/internal/basics/plaintext"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/node/internal/web"
@@ -64,10 +65,10 @@ type param struct {
 }
 
 func named(what string) func(string) error {
-	return func(s string) error { return input.Rule(queue.CheckName(what, s)) }
+	return func(s string) error { return input.Rule(jobdata.CheckName(what, s)) }
 }
 
-func checkID(s string) error { return input.Rule(queue.CheckID(s)) }
+func checkID(s string) error { return input.Rule(jobdata.CheckID(s)) }
 
 func checkGroup(s string) error {
 	_, err := input.Group(s)

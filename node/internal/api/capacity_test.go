@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/kelpiehq/kelpie/node"
+	"github.com/kelpiehq/kelpie/queue"
 )
 
 func TestAFullQueueRefusesEachJobAndKeepsItsKeyFree(t *testing.T) {
@@ -11,7 +12,7 @@ func TestAFullQueueRefusesEachJobAndKeepsItsKeyFree(t *testing.T) {
 	c := newSite(t).start("n1")
 	const one, many, job = "POST /v1/queues/bulk/jobs", "POST /v1/jobs?queue=bulk", `{"kind":"a"}` + "\n"
 	limit := func(n int) {
-		if err := c.jobs.LimitCapacity(t.Context(), "bulk", n); err != nil {
+		if err := c.jobs.SetLimits(t.Context(), "bulk", queue.Limits{Capacity: new(n)}); err != nil {
 			t.Fatal(err)
 		}
 	}

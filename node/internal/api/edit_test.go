@@ -56,7 +56,7 @@ func TestAJobIsEditedAndCopied(t *testing.T) {
 	c.do("POST /v1/queues/mail/unfinished/edit", `{"kind":"a","set_kind":"b"}`).want(200, `"jobs":2`)
 	c.do("POST /v1/queues/mail/unfinished/edit", `{"kind":"a","set_kind":"b","expect":2}`).want(200, `"done":2`)
 	c.do("POST /v1/queues/mail/waiting/edit", `{"set_payload":1}`).want(422)
-	log := must(c.jobs.Store().AuditLog(t.Context(), store.MaxAuditEntries))
+	log := must(store.Of(c.jobs).AuditLog(t.Context(), store.MaxAuditEntries))
 	if len(log) != 3 || log[2].Detail != "new payload, new queue mail" || !strings.HasPrefix(log[1].Detail, "as "+copied) {
 		t.Errorf("the audit log has %+v", log)
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/lab/aged"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -262,7 +263,7 @@ var (
 func BenchmarkBatches(b *testing.B) {
 	server := redistest.Dedicated(b)
 	c := siteOn(b, server).start("n1")
-	defer must(aged.Prepare(b.Context(), server.Client(b), c.jobs.Store().Prefix(), "mail", "direct"))()
+	defer must(aged.Prepare(b.Context(), server.Client(b), store.Of(c.jobs).Prefix(), "mail", "direct"))()
 	body := bytes.Repeat(benchLine, 100)
 	requests := slices.Repeat([]queue.Request{{Kind: "mail.send", Payload: benchPayload, JobOptions: queue.JobOptions{Queue: "direct"}}}, 100)
 	callers := []client{c, c.as("mail"), c.as("enqueue")} // one token would reach its limit on a fast machine

@@ -84,7 +84,7 @@ func serveEvents(c *call) error {
 		s.what = []string{"counts", "nodes"}
 	}
 	if slices.Contains(s.what, "ended") {
-		if err := c.client.Store().CheckStreams(c.ctx); err != nil {
+		if err := store.Of(c.client).CheckStreams(c.ctx); err != nil {
 			return err
 		}
 		s.ended.filled = make(chan struct{}, 1)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/features/pull"
 	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
@@ -103,7 +104,7 @@ func TestInputsThatCannotBeReadAreNoEmptyList(t *testing.T) {
 	job := c.do("POST /v1/lease", leaseMail)
 	c.inputs(job.field("lease"), "").want(200, `{"inputs":[]}`)
 
-	space := c.jobs.Store()
+	space := store.Of(c.jobs)
 	uid, _, _ := jobdata.FlowOfJob(job.field("id"))
 	record := space.Keys.Flow(uid, "record")
 	check(t, space.Redis.Set(t.Context(), record, "foreign", 0).Err())

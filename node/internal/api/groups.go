@@ -65,7 +65,7 @@ func listGroups(c *call) error {
 	if err != nil {
 		return err
 	}
-	if out.Unsorted, err = c.client.Store().Unsorted(c.ctx, c.queue()); err != nil {
+	if out.Unsorted, err = store.Of(c.client).Unsorted(c.ctx, c.queue()); err != nil {
 		return err
 	}
 	return c.reply(http.StatusOK, out)
@@ -73,7 +73,7 @@ func listGroups(c *call) error {
 
 func pageOfGroups(c *call) (groupList, error) {
 	cursor := c.query.Get("cursor")
-	page, next, err := c.client.Store().GroupPage(c.ctx, c.queue(), cursor)
+	page, next, err := store.Of(c.client).GroupPage(c.ctx, c.queue(), cursor)
 	if errors.Is(err, queue.ErrBadInput) {
 		return groupList{}, badCursor(cursor)
 	}
@@ -96,7 +96,7 @@ func largestGroups(c *call) (groupList, error) {
 		return groupList{}, badField("query.cursor", "cursor: give it without largest and name, whose answer has only one page")
 	}
 	most := cmp.Or(int(jobdata.ParseInt(c.query.Get("largest"))), store.DefaultLargestGroups)
-	groups, more, err := c.client.Store().LargestGroups(c.ctx, c.queue(), c.query.Get("name"), most)
+	groups, more, err := store.Of(c.client).LargestGroups(c.ctx, c.queue(), c.query.Get("name"), most)
 	return groupList{Groups: view.Map(groups, view.NewRankedGroup), More: more}, err
 }
 

@@ -51,7 +51,7 @@ func getHistory(c *call) error {
 	} else if !c.caller.AllQueues() {
 		return forbidden.errorf("token %s may use only some queues; /v1/queues/{queue}/history has the history of one", c.caller.Name)
 	}
-	h, err := historystore.Of(c.client.Store()).History(c.ctx, cmp.Or(c.queue(), jobdata.SharedName))
+	h, err := historystore.Of(c.client).History(c.ctx, cmp.Or(c.queue(), jobdata.SharedName))
 	if err != nil {
 		return err
 	}
@@ -70,7 +70,7 @@ func getAudit(c *call) error {
 	if only != "" && c.hidden(only) {
 		return c.mayUse(only)
 	}
-	entries, err := c.client.Store().AuditLog(c.ctx, store.MaxAuditEntries)
+	entries, err := store.Of(c.client).AuditLog(c.ctx, store.MaxAuditEntries)
 	if err != nil {
 		return err
 	}

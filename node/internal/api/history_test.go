@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/historystore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
@@ -40,7 +41,7 @@ func TestActionsAreInTheAuditLog(t *testing.T) {
 	c.as("mail").do("GET /v1/audit", "").want(200, "cancel").without("nightly", "n1")
 	c.as("mail").do("GET /v1/audit?queue=default", "").want(403)
 
-	space := c.jobs.Store()
+	space := store.Of(c.jobs)
 	check(t, space.Redis.Set(t.Context(), space.Keys.Shared("acts"), "foreign", 0).Err())
 	c.do("PATCH /v1/queues/mail", `{"paused":false}`).want(200, `"paused":false`)
 }
@@ -49,7 +50,7 @@ func TestHistoryHasTheJobsOfANode(t *testing.T) {
 	testkit.Slow(t)
 	t.Parallel()
 	c := newSite(t).start("n1")
-	space, ctx := c.jobs.Store(), t.Context()
+	space, ctx := store.Of(c.jobs), t.Context()
 	before := must(space.Now(ctx)).Add(-time.Second)
 	c.do("POST /v1/queues/default/jobs", `{"kind":"echo","payload":1}`).want(201)
 	redistest.Eventually(t, "the node reports the kind", func() bool {

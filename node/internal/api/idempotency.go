@@ -9,6 +9,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -89,7 +90,7 @@ func (c *call) checkRepeats(all []outcome) {
 		}
 	}
 	for name, repeats := range byQueue {
-		headers, err := c.client.Store().Headers(c.ctx, name, view.Map(repeats, func(o *outcome) any { return o.ID }))
+		headers, err := store.Of(c.client).Headers(c.ctx, name, view.Map(repeats, func(o *outcome) any { return o.ID }))
 		for i, o := range repeats {
 			if err != nil {
 				o.refuse(problemOf(err, false))

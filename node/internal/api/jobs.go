@@ -110,7 +110,7 @@ func jobRoutes() []route {
 func (c *call) findJob() (queue.Record, error) {
 	id, names := c.r.PathValue("id"), []string{c.queue()}
 	if c.queue() == "" {
-		homes, err := c.client.Store().FindQueues(c.ctx, id)
+		homes, err := store.Of(c.client).FindQueues(c.ctx, id)
 		if err = store.OnlyAway(err, c.caller.MayUse); store.AwayQueues(err) != nil {
 			return queue.Record{}, unavailable.errorf("%v; /v1/queues/{queue}/jobs/{id} reads a job of another queue", err)
 		} else if err != nil {
@@ -315,6 +315,6 @@ func (c *call) filter(in string, s admin.Selection) (queue.Filter, error) {
 	if all != nil {
 		return queue.Filter{}, all.err()
 	}
-	f, err := s.Resolve(c.ctx, c.client.Store())
+	f, err := s.Resolve(c.ctx, store.Of(c.client))
 	return f, store.WrapError("read the time", err)
 }

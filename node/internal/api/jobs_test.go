@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/node"
 )
@@ -91,7 +92,7 @@ func TestQueuesAreListedByNameOrTrouble(t *testing.T) {
 	for i := range 101 {
 		names = append(names, fmt.Sprintf("q%03d", i))
 	}
-	check(t, c.jobs.Store().AddQueues(t.Context(), names...))
+	check(t, store.Of(c.jobs).AddQueues(t.Context(), names...))
 	c.do("POST /v1/queues/q100/jobs", `{"kind":"a"}`).want(201)
 	for order, want := range map[string][]string{"name": names, "trouble": slices.Concat(names[101:], names[:101])} {
 		if got := c.pages("GET /v1/queues?sort="+order, "queue"); !slices.Equal(got, want) {

@@ -197,7 +197,7 @@ func lease(c *call) error {
 	}
 	ctx, end := c.whileAllowed(c.ctx)
 	defer end()
-	var claims []*queue.Claim
+	var claims []*jobrun.Claim
 	var sent []sentJob // used in place of claims for a poll that can be repeated
 	if c.isRepeatable(r) {
 		sent, err = c.leaseOnce(ctx, r)
@@ -226,7 +226,7 @@ func lease(c *call) error {
 		}
 	}
 	if len(r.Queues) == 1 && cronqueue.Host(r.Queues[0]) != "" {
-		c.w.Header().Set(cronqueue.PausedHeader, c.paused.headerFor(c.ctx, c.client.Store(), r.Queues[0]))
+		c.w.Header().Set(cronqueue.PausedHeader, c.paused.headerFor(c.ctx, store.Of(c.client), r.Queues[0]))
 	}
 	if len(sent) > 0 {
 		return c.replyList(http.StatusOK, len(sent), func(out []byte, i int) []byte { return append(out, sent[i].json...) })

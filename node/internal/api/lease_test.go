@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/queue"
@@ -118,7 +119,7 @@ func TestLeasesOutliveADrain(t *testing.T) {
 // commandsIn counts what Redis executes in a while.
 func (s *site) commandsIn(while time.Duration) int {
 	count := func() int {
-		return must(strconv.Atoi(must(s.jobs.Store().Info(s.t.Context()))["total_commands_processed"]))
+		return must(strconv.Atoi(must(store.Of(s.jobs).Info(s.t.Context()))["total_commands_processed"]))
 	}
 	before := count()
 	<-time.After(while)

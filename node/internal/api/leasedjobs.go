@@ -55,7 +55,7 @@ type leasedOptions struct {
 	view.Backoff
 }
 
-func optionsOf(c *queue.Claim) (o leasedOptions) {
+func optionsOf(c *jobrun.Claim) (o leasedOptions) {
 	ms := func(d time.Duration) string { return fmt.Sprint(d.Milliseconds(), "ms") }
 	if c.Timeout != queue.DefaultTimeout {
 		o.Timeout = ms(c.Timeout)
@@ -68,7 +68,7 @@ func optionsOf(c *queue.Claim) (o leasedOptions) {
 
 // appendLeased appends the JSON of a leased job. It copies a JSON payload byte for byte, while an encoder would
 // remove its white space.
-func appendLeased(out []byte, c *queue.Claim, now time.Time) []byte {
+func appendLeased(out []byte, c *jobrun.Claim, now time.Time) []byte {
 	out = appendString(append(out, `{"id":`...), c.ID)
 	out = appendString(append(out, `,"queue":`...), c.Queue)
 	out = appendString(append(out, `,"kind":`...), c.Kind)
@@ -98,7 +98,7 @@ func appendLeased(out []byte, c *queue.Claim, now time.Time) []byte {
 }
 
 // extrasOf returns the optional fields of a leased job, without the payload.
-func extrasOf(c *queue.Claim) leasedExtras {
+func extrasOf(c *jobrun.Claim) leasedExtras {
 	mark := jobrun.MarkOf(c)
 	extras := leasedExtras{
 		Suspect: c.IsSuspect(), Traceparent: c.Traceparent(), Schedule: jobrun.ScheduleOf(c), Again: jobrun.IsAgain(c),

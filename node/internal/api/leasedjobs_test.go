@@ -9,21 +9,22 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/basics/access"
 	"github.com/kelpiehq/kelpie/internal/features/pull"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
 func TestALeasedJobIsWrittenAsItsSchemaSays(t *testing.T) {
 	due := time.UnixMilli(1798301523300).UTC()
-	for name, change := range map[string]func(*queue.Claim){
-		"a plain job":            func(*queue.Claim) {},
-		"an id with escapes":     func(c *queue.Claim) { c.ID = "a\"\\<ü\u2028" },
-		"a timeout":              func(c *queue.Claim) { c.Timeout = time.Minute },
-		"a group":                func(c *queue.Claim) { c.Group, c.Order = "tenant", queue.OrderStrict },
-		"a payload without JSON": func(c *queue.Claim) { c.Payload = []byte{0xff} },
-		"an empty payload":       func(c *queue.Claim) { c.Payload = nil },
+	for name, change := range map[string]func(*jobrun.Claim){
+		"a plain job":            func(*jobrun.Claim) {},
+		"an id with escapes":     func(c *jobrun.Claim) { c.ID = "a\"\\<ü\u2028" },
+		"a timeout":              func(c *jobrun.Claim) { c.Timeout = time.Minute },
+		"a group":                func(c *jobrun.Claim) { c.Group, c.Order = "tenant", queue.OrderStrict },
+		"a payload without JSON": func(c *jobrun.Claim) { c.Payload = []byte{0xff} },
+		"an empty payload":       func(c *jobrun.Claim) { c.Payload = nil },
 	} {
-		c := &queue.Claim{Info: queue.Info{ID: "1", Queue: "q", Kind: "k", Attempt: 2, MaxAttempts: 3, Fence: 7, DueAt: due, Timeout: queue.DefaultTimeout, Payload: []byte(`{"a":1}`)}}
+		c := &jobrun.Claim{Info: queue.Info{ID: "1", Queue: "q", Kind: "k", Attempt: 2, MaxAttempts: 3, Fence: 7, DueAt: due, Timeout: queue.DefaultTimeout, Payload: []byte(`{"a":1}`)}}
 		change(c)
 		want := leasedJob{
 			ID: c.ID, Queue: "q", Kind: "k", Attempt: 2, MaxAttempts: 3, Options: optionsOf(c), DueAt: due, Deadline: due.Add(c.Timeout),

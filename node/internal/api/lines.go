@@ -144,7 +144,7 @@ func reportRun(c *call, s queue.ScheduleInfo) error {
 		return wrongState.errorf("a report with a tick needs an Idempotency-Key")
 	}
 	o.keyed.ID = cronqueue.ReportPrefix + strings.TrimPrefix(o.keyed.ID, "k-")
-	id, err := c.client.Store().RunSchedule(c.ctx, s.Name, tick, o.keyed)
+	id, err := store.Of(c.client).RunSchedule(c.ctx, s.Name, tick, o.keyed)
 	o.set(queue.Result{ID: id, Err: err})
 	return c.replyStored(o, "")
 }
@@ -162,7 +162,7 @@ func takeHostReport(c *call, s queue.ScheduleInfo) error {
 	if len(in.Handled) > cronqueue.MaxSpans || slices.ContainsFunc(in.Handled, isReversed) || hasWrongID {
 		return badField("body", "a report has up to %d rows of ticks, each with its first tick before its last, and the id of one job", cronqueue.MaxSpans)
 	}
-	isComplete, err := schedulestore.Of(c.client.Store()).TakeHostReport(c.ctx, s.Job.Queue, s.Name, schedulestore.HostReport{
+	isComplete, err := schedulestore.Of(c.client).TakeHostReport(c.ctx, s.Job.Queue, s.Name, schedulestore.HostReport{
 		Handled: in.Handled, Completed: in.Completed, IdleSince: in.IdleSince,
 		JobID: in.Job, Took: time.Duration(in.TookMS) * time.Millisecond, StartedByHost: in.StartedByHost,
 	})
@@ -192,7 +192,7 @@ func takeHostReport(c *call, s queue.ScheduleInfo) error {
 // checkGroup refuses a new job in the ordered group of a crontab entry, because the entry's runs would wait
 // behind that job.
 func (c *call) checkGroup(queue, group string) error {
-	if err := scheduler.CheckGroup(c.ctx, c.client.Store(), queue, group); err != nil {
+	if err := scheduler.CheckGroup(c.ctx, store.Of(c.client), queue, group); err != nil {
 		return problemOf(err, false) // nothing is stored yet
 	}
 	return nil

@@ -7,6 +7,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/basics/access"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -50,13 +51,13 @@ func nodeRoutes() []route {
 }
 
 func readNodes(ctx context.Context, c *queue.Client) (nodeList, error) {
-	live, err := c.Nodes(ctx)
+	live, err := nodestore.Of(c).Nodes(ctx)
 	if err != nil {
 		return nodeList{}, err
 	}
-	lost, err := c.LostNodes(ctx)
-	return nodeList{view.WithWorkers(view.Map(live, view.NodeOf), view.PullWorkers(live)), view.Map(lost, func(n queue.LostNode) view.Node {
-		v := view.NodeOf(queue.NodeInfo{Name: n.Name, Session: n.Session, HeartbeatAge: n.HeartbeatAge})
+	lost, err := nodestore.Of(c).LostNodes(ctx)
+	return nodeList{view.WithWorkers(view.Map(live, view.NodeOf), view.PullWorkers(live)), view.Map(lost, func(n nodestore.LostNode) view.Node {
+		v := view.NodeOf(nodestore.NodeInfo{Name: n.Name, Session: n.Session, HeartbeatAge: n.HeartbeatAge})
 		v.Lost = true
 		return v
 	})}, err
@@ -87,16 +88,16 @@ func listNodes(c *call) error {
 	return c.reply(http.StatusOK, c.visibleNodes(l))
 }
 
-func orderNode(c *call, draining bool, tell func(context.Context, []queue.NodeInfo) error) error {
+func orderNode(c *call, draining bool, tell func(context.Context, []nodestore.NodeInfo) error) error {
 	if !c.caller.AllQueues() {
 		return forbidden.errorf("token %s may use only some queues; to drain or resume a node it needs the queue *", c.caller.Name)
 	}
 	name := c.r.PathValue("node")
-	nodes, err := c.client.Nodes(c.ctx)
+	nodes, err := nodestore.Of(c.client).Nodes(c.ctx)
 	if err != nil {
 		return problemOf(err, false)
 	}
-	if nodes = slices.DeleteFunc(nodes, func(n queue.NodeInfo) bool { return n.Name != name }); len(nodes) == 0 {
+	if nodes = slices.DeleteFunc(nodes, func(n nodestore.NodeInfo) bool { return n.Name != name }); len(nodes) == 0 {
 		return notFound.errorf("no such node: %s; /v1/nodes lists them", name)
 	}
 	if err := tell(c.ctx, nodes); err != nil {

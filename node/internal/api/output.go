@@ -97,8 +97,8 @@ func getOutput(c *call) error {
 	reach := c.client.CallOptions().Reach
 	var out store.OutputText
 	read := func() error {
-		return c.client.Store().Follow(c.ctx, reach, c.jobQueue(), id, func(name string) (err error) {
-			out, err = c.client.Store().ReadOutput(c.ctx, name, id, q)
+		return store.Of(c.client).Follow(c.ctx, reach, c.jobQueue(), id, func(name string) (err error) {
+			out, err = store.Of(c.client).ReadOutput(c.ctx, name, id, q)
 			return err
 		})
 	}
@@ -106,7 +106,7 @@ func getOutput(c *call) error {
 	err := c.await(maxJobWait, func(context.Context) error { return read() }, read)
 	if err == nil && isAllowed() && wait > 0 && !out.IsNews(q) {
 		err = c.await(wait, func(ctx context.Context) (err error) {
-			out, err = c.client.Store().AwaitOutput(ctx, reach, c.jobQueue(), id, q)
+			out, err = store.Of(c.client).AwaitOutput(ctx, reach, c.jobQueue(), id, q)
 			return err
 		}, read)
 	}

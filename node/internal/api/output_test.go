@@ -60,9 +60,9 @@ func TestTheRoleEnqueueReadsOnlyWhatAnAwaitedHandlerWrote(t *testing.T) {
 	c.do("POST /v1/queues/mail/jobs", `{"kind":"send","id":"plain"}`).want(201)
 	c.write(c.do("POST /v1/lease", leaseMail).field("lease"), 0, "secret").want(200)
 	c.do("POST /v1/queues/mail/jobs", `{"kind":"send","id":"program","await":true}`).want(201)
-	claim := must(must(jobrun.NewSession(s.jobs.Store(), "vm2-1")).Fetch(t.Context(), "mail", jobrun.Fetch{Want: 1})).Claims[0]
+	claim := must(must(jobrun.NewSession(store.Of(s.jobs), "vm2-1")).Fetch(t.Context(), "mail", jobrun.Fetch{Want: 1})).Claims[0]
 	streams := store.OutputWrite{ID: claim.ID, Token: claim.Token(), IsProgram: true, Piece: joboutput.Piece{Text: []byte("secret")}}
-	must(s.jobs.Store().WriteOutput(t.Context(), "mail", []store.OutputWrite{streams}))
+	must(store.Of(s.jobs).WriteOutput(t.Context(), "mail", []store.OutputWrite{streams}))
 
 	for id, status := range map[string]int{"plain": 403, "program": 200} {
 		read := "GET /v1/queues/mail/jobs/" + id + "/output"

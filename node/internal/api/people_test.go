@@ -53,7 +53,7 @@ func TestApplicationsCannotFlushTheAuditLog(t *testing.T) {
 	c.as("cancel").do("POST /v1/queues/mail/jobs/j/cancel", "").want(200)
 	c.do("GET /v1/audit", "").want(200, `"who":"cancel"`, `"who":"operate"`)
 	for range 1000 {
-		check(t, s.jobs.Store().Record(t.Context(), store.AuditEntry{Who: "shop", What: store.ActionCancel, IsRoutine: true}))
+		check(t, store.Of(s.jobs).Record(t.Context(), store.AuditEntry{Who: "shop", What: store.ActionCancel, IsRoutine: true}))
 	}
 	c.do("GET /v1/audit?limit=2000", "").want(200, `"who":"operate"`).without(`"who":"cancel"`)
 }

@@ -35,7 +35,7 @@ type problem struct {
 func (p *problem) Error() string { return p.Detail }
 
 func (p *problem) write(w http.ResponseWriter, r *http.Request) {
-	if p.RequestID = r.Header.Get("X-Request-Id"); queue.CheckID(p.RequestID) != nil {
+	if p.RequestID = r.Header.Get("X-Request-Id"); jobdata.CheckID(p.RequestID) != nil {
 		p.RequestID = rand.Text()
 	}
 	switch p.Status {
@@ -116,7 +116,7 @@ var causes = []struct {
 	{redisFull, []error{queue.ErrFull}},
 	{redisRefused, []error{queue.ErrRefused}},
 	{unavailable, []error{
-		queue.ErrUnreachable, queue.ErrBusy, queue.ErrReadOnly, queue.ErrClosed, queue.ErrStale, queue.ErrOvertaken, queue.ErrLockLost, queue.ErrCluster,
+		queue.ErrUnreachable, queue.ErrBusy, queue.ErrReadOnly, queue.ErrClosed, jobdata.ErrStale, jobdata.ErrOvertaken, jobdata.ErrLockLost, queue.ErrCluster,
 	}},
 }
 

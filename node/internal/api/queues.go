@@ -17,6 +17,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/breakerstore"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -128,7 +129,7 @@ func listQueues(c *call) error {
 	if slices.Sort(keys); len(keys) > queuesPerPage {
 		keys, out.Next = keys[:queuesPerPage], &keys[queuesPerPage-1]
 	}
-	infos, err := c.client.Store().Describe(c.ctx, view.Map(keys, func(key string) string { return key[2:] })...)
+	infos, err := store.Of(c.client).Describe(c.ctx, view.Map(keys, func(key string) string { return key[2:] })...)
 	if out.Error, err = partly(err); err != nil {
 		return err
 	}
@@ -154,12 +155,12 @@ func (c *call) rankByTrouble(names []string) (map[string]int, error) {
 // readCounts describes queues without their memory, because Redis needs long to measure that. It skips broken
 // queues.
 func readCounts(ctx context.Context, c *queue.Client, names []string) ([]view.Queue, error) {
-	infos, err := c.Store().Describe(ctx, names...)
+	infos, err := store.Of(c).Describe(ctx, names...)
 	if _, err = partly(err); err != nil {
 		return nil, err
 	}
-	nodes, err := c.Nodes(ctx)
-	served := queue.ServedBy(nodes)
+	nodes, err := nodestore.Of(c).Nodes(ctx)
+	served := nodestore.ServedBy(nodes)
 	return view.Map(infos, func(q queue.QueueInfo) view.Queue {
 		return view.QueueOf(view.QueueFacts{QueueInfo: q, Nodes: served.NodesOf(q.Name), Unserved: served.UnservedKinds(q.Name)})
 	}), err
@@ -174,7 +175,7 @@ func getQueue(c *call) error {
 	if err != nil {
 		return err
 	}
-	workers, err := breakerstore.Of(c.client.Store()).Workers(c.ctx, q.Name)
+	workers, err := breakerstore.Of(c.client).Workers(c.ctx, q.Name)
 	if err != nil {
 		return err
 	}

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/features/pull"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/queue"
 )
 
 // The job of a crontab's line has one attempt. If the answer to a poll got lost, the run in that answer
@@ -71,7 +71,7 @@ func (c *call) leaseOnce(ctx context.Context, r pull.Request) (jobs []sentJob, e
 	return own.jobs, err
 }
 
-func sentJobs(claims []*queue.Claim) (jobs []sentJob) {
+func sentJobs(claims []*jobrun.Claim) (jobs []sentJob) {
 	for _, claim := range claims {
 		jobs = append(jobs, sentJob{pull.LeaseOf(claim), appendLeased(nil, claim, time.Now())})
 	}

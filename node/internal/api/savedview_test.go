@@ -6,13 +6,14 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
 // addSaver adds a job to the queue orders. It has the signal paid, was interrupted once, has saved
 // a value, and has ended its last attempt with a result.
 func (s *site) addSaver(id string, result error) {
-	ctx, session := s.t.Context(), must(jobrun.NewSession(s.jobs.Store(), "vm2-"+id))
+	ctx, session := s.t.Context(), must(jobrun.NewSession(store.Of(s.jobs), "vm2-"+id))
 	must(s.jobs.Enqueue(ctx, queue.Request{Kind: "ship", Payload: []byte(`[1, 2]`), JobOptions: queue.JobOptions{Queue: "orders", ID: id}}))
 	check(s.t, s.jobs.Signal(ctx, "orders", id, "paid", "secret"))
 	c := must(session.Fetch(ctx, "orders", jobrun.Fetch{Want: 1})).Claims[0]

@@ -17,7 +17,7 @@ func TestOneCallRunsMissedTicks(t *testing.T) {
 	report := queue.Schedule{Name: "report", Cron: fmt.Sprintf("0 %d * * *", last.Hour()), Missed: queue.MissedSkip}
 	report.Job.Kind, report.Job.Queue = "report", "unserved"
 	testkit.Check(t, s.jobs.SetSchedule(t.Context(), report))
-	testkit.Check(t, schedulestore.Of(s.jobs.Store()).ChangeSchedule(t.Context(), "report", func(r *schedulestore.ScheduleRecord, _ int64) error {
+	testkit.Check(t, schedulestore.Of(s.jobs).ChangeSchedule(t.Context(), "report", func(r *schedulestore.ScheduleRecord, _ int64) error {
 		r.Start = last.AddDate(0, 0, -4).UnixMilli()
 		r.From = r.Start
 		return nil

@@ -12,6 +12,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/access"
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -68,7 +69,7 @@ func listAllJobs(c *call) error {
 		return err
 	}
 	names = slices.DeleteFunc(slices.Sorted(slices.Values(names)), func(name string) bool { return name < from })
-	names, skipped := c.client.Store().Reachable(c.ctx, names)
+	names, skipped := store.Of(c.client).Reachable(c.ctx, names)
 	if len(names) == 0 || names[0] != from { // that queue is gone or away
 		after = ""
 	}

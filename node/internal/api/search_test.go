@@ -57,7 +57,7 @@ func TestOnlyTheRolePayloadSearchesOrSeesData(t *testing.T) {
 		c.as("operate").do("POST /v1/queues/mail/"+action, `{"meta":["a=b"],"expect":1}`).want(403, "role payload")
 	}
 	c.do("POST /v1/queues/mail/waiting/cancel", `{"payload":"private","meta":["tenant=acme, inc"],"expect":1}`).want(200, `"done":1`)
-	if log := must(c.jobs.Store().AuditLog(t.Context(), store.MaxAuditEntries)); len(log) != 1 || log[0].Detail != "waiting, payload (hidden), meta (hidden)" {
+	if log := must(store.Of(c.jobs).AuditLog(t.Context(), store.MaxAuditEntries)); len(log) != 1 || log[0].Detail != "waiting, payload (hidden), meta (hidden)" {
 		t.Errorf("the audit log has %+v", log)
 	}
 }

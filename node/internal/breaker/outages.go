@@ -8,8 +8,8 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/node/internal/putoff"
-	"github.com/kelpiehq/kelpie/queue"
 )
 
 // This file applies blame.Trial, which lets retries wait while every attempt of their kind fails. It also counts
@@ -77,7 +77,7 @@ func (s *Set) endOutage(key putoff.Key, why string) {
 }
 
 // waitingElsewhere adds up the retries of a kind and a queue that the other nodes have put off.
-func (s *Set) waitingElsewhere(key putoff.Key, nodes []queue.NodeInfo) (jobs int) {
+func (s *Set) waitingElsewhere(key putoff.Key, nodes []nodestore.NodeInfo) (jobs int) {
 	for _, n := range nodes {
 		for _, w := range n.WaitingRetries {
 			if n.Name != s.env.Node && key == (putoff.Key{Queue: w.Queue, Kind: w.Kind}) {
@@ -89,15 +89,15 @@ func (s *Set) waitingElsewhere(key putoff.Key, nodes []queue.NodeInfo) (jobs int
 }
 
 // WaitingRetries describes the retries that this node has put off, the largest backlog first.
-func (s *Set) WaitingRetries() (infos []queue.WaitingRetriesInfo) {
+func (s *Set) WaitingRetries() (infos []nodestore.WaitingRetriesInfo) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for key, o := range s.outages {
 		if now := s.now(); o.IsCurrent(now) {
-			infos = append(infos, queue.WaitingRetriesInfo{Kind: key.Kind, Queue: key.Queue, Error: o.error, Jobs: o.Jobs(now)})
+			infos = append(infos, nodestore.WaitingRetriesInfo{Kind: key.Kind, Queue: key.Queue, Error: o.error, Jobs: o.Jobs(now)})
 		}
 	}
-	slices.SortFunc(infos, func(a, b queue.WaitingRetriesInfo) int {
+	slices.SortFunc(infos, func(a, b nodestore.WaitingRetriesInfo) int {
 		return cmp.Or(cmp.Compare(b.Jobs, a.Jobs), cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Queue, b.Queue))
 	})
 	return infos[:min(len(infos), maxReported)]

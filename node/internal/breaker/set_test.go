@@ -15,6 +15,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -29,7 +30,7 @@ func newSet(t *testing.T, mode Mode) (_ *Set, dials func() int64) {
 	t.Cleanup(func() { _ = rdb.Close() })
 	s := New()
 	s.SetModes(func(string) Mode { return mode })
-	s.Connect(Env{Node: "n1", Store: testkit.Must(queue.New(rdb, queue.Options{})).Store()})
+	s.Connect(Env{Node: "n1", Store: store.Of(testkit.Must(queue.New(rdb, queue.Options{})))})
 	return s, count.Load
 }
 

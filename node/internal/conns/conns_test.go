@@ -38,7 +38,7 @@ func TestDataOfAnotherFormatStopsAllCallsButHeartbeats(t *testing.T) {
 		t.Helper()
 		testkit.Check(t, r.ControlClient.Ping(t.Context()).Err())
 		for name, c := range map[string]*queue.Client{"data": r.Data, "flows": r.Flows, "waiter": w.Client} {
-			if err := c.Store().Redis.Ping(t.Context()).Err(); !errors.Is(err, want) {
+			if err := store.Of(c).Redis.Ping(t.Context()).Err(); !errors.Is(err, want) {
 				t.Errorf("%s: %s got %v, want %v", when, name, err, want)
 			}
 		}
@@ -97,13 +97,15 @@ func TestAwaitLastsUntilRedisAnswersOrTheNodeStops(t *testing.T) {
 func TestCallsAreMeasuredByTheirScript(t *testing.T) {
 	t.Parallel()
 	r := connect(t, redistest.Shared(t))
-	mark := func() { testkit.Must(r.Data.Store().Mark(t.Context(), jobdata.SharedName, store.Marker{Owner: "n1"})) }
+	mark := func() {
+		testkit.Must(store.Of(r.Data).Mark(t.Context(), jobdata.SharedName, store.Marker{Owner: "n1"}))
+	}
 	var calls []string
 	r.Measure(func(name string, _ time.Duration, cause string) { calls = append(calls, name+cause) })
 	mark() // connects, and loads the script
 	calls = nil
 	mark()
-	rdb := r.Data.Store().Redis
+	rdb := store.Of(r.Data).Redis
 	testkit.Must(rediscluster.Whole(rdb).Pipelined(t.Context(), func(p redis.Pipeliner) error {
 		p.Ping(t.Context())
 		p.Ping(t.Context())

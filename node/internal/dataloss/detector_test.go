@@ -33,7 +33,7 @@ func newSpace(t *testing.T) space {
 
 // beat does with a detector what a heartbeat does.
 func (s space) beat(d *Detector) {
-	st, sent := s.Control.Store(), time.Now()
+	st, sent := store.Of(s.Control), time.Now()
 	reply := testkit.Must(st.Mark(s.t.Context(), jobdata.SharedName, d.Marker(jobdata.SharedName)))
 	d.Check(noLog, st, jobdata.SharedName, sent, reply)
 	if reply.Lost {
@@ -45,7 +45,7 @@ func (s space) beat(d *Detector) {
 
 func (s space) loseAll() { testkit.Check(s.t, s.ControlClient.FlushAll(s.t.Context()).Err()) }
 
-func (s space) losses() []store.Loss { return testkit.Must(s.Control.Store().Losses(s.t.Context())) }
+func (s space) losses() []store.Loss { return testkit.Must(store.Of(s.Control).Losses(s.t.Context())) }
 
 func TestALossIsRecordedOnceForAllNodes(t *testing.T) {
 	t.Parallel()
@@ -75,8 +75,8 @@ func TestALossIsKeptUntilRedisAcceptsItsRecord(t *testing.T) {
 	t.Parallel()
 	s, closed, d := newSpace(t), newSpace(t), New("a")
 	closed.Close()
-	d.Check(noLog, s.Control.Store(), jobdata.SharedName, time.Now(), store.MarkerReply{Value: 5000})
-	d.Check(noLog, s.Control.Store(), jobdata.SharedName, time.Now(), store.MarkerReply{Value: 3000, Lost: true})
+	d.Check(noLog, store.Of(s.Control), jobdata.SharedName, time.Now(), store.MarkerReply{Value: 5000})
+	d.Check(noLog, store.Of(s.Control), jobdata.SharedName, time.Now(), store.MarkerReply{Value: 3000, Lost: true})
 	d.Record(t.Context(), closed.Set, time.Now())
 	s.beat(d)
 	if got := s.losses(); len(got) != 1 || got[0].Back != 2*time.Second {
@@ -119,7 +119,7 @@ func TestARestoreIsOneLossAlthoughMarkersAreAheadOfTheClock(t *testing.T) {
 	ahead := float64(time.Now().Add(time.Hour).UnixMilli())
 	restore := func() {
 		for name := range dirs {
-			testkit.Check(t, s.ControlClient.ZAdd(t.Context(), s.Control.Store().Keys.Shared("markers"), redis.Z{Score: ahead, Member: name}).Err())
+			testkit.Check(t, s.ControlClient.ZAdd(t.Context(), store.Of(s.Control).Keys.Shared("markers"), redis.Z{Score: ahead, Member: name}).Err())
 		}
 	}
 	runAll := func() {
@@ -137,7 +137,7 @@ func TestARestoreIsOneLossAlthoughMarkersAreAheadOfTheClock(t *testing.T) {
 	if got := s.losses(); len(got) != 1 || got[0].Back != 0 {
 		t.Fatalf("got %+v, want one loss of unknown length", got)
 	}
-	testkit.Check(t, s.Control.Store().Silence(t.Context(), store.LossRule, time.Hour))
+	testkit.Check(t, store.Of(s.Control).Silence(t.Context(), store.LossRule, time.Hour))
 	restore()
 	runAll()
 	if got := s.losses(); len(got) != 2 {

@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/kelpiehq/kelpie/queue"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 )
 
 // Each node publishes a description of itself in Redis, and several parts of a node need the descriptions of all
@@ -15,25 +15,25 @@ import (
 // Directory is a node's cache of the descriptions of all nodes. Each reader says how old the descriptions may be,
 // and must not change them. It is safe for concurrent use.
 type Directory struct {
-	load    func(context.Context) ([]queue.NodeInfo, error)
+	load    func(context.Context) ([]nodestore.NodeInfo, error)
 	loading chan struct{} // a lock, held during a call of load
 	last    atomic.Pointer[snapshot]
 }
 
 type snapshot struct {
-	nodes []queue.NodeInfo
+	nodes []nodestore.NodeInfo
 	at    time.Time // when the call that read them began
 }
 
 // NewDirectory returns an empty directory that load fills.
-func NewDirectory(load func(context.Context) ([]queue.NodeInfo, error)) *Directory {
+func NewDirectory(load func(context.Context) ([]nodestore.NodeInfo, error)) *Directory {
 	d := &Directory{load: load, loading: make(chan struct{}, 1)}
 	d.last.Store(&snapshot{})
 	return d
 }
 
 // Read returns descriptions that are at most maxAge old. Concurrent readers share a call.
-func (d *Directory) Read(ctx context.Context, maxAge time.Duration) ([]queue.NodeInfo, error) {
+func (d *Directory) Read(ctx context.Context, maxAge time.Duration) ([]nodestore.NodeInfo, error) {
 	oldest := time.Now().Add(-maxAge)
 	if last := d.last.Load(); !last.at.Before(oldest) {
 		return last.nodes, nil
@@ -56,11 +56,11 @@ func (d *Directory) Read(ctx context.Context, maxAge time.Duration) ([]queue.Nod
 }
 
 // Last returns the cached descriptions, however old they are. It does not call Redis.
-func (d *Directory) Last() []queue.NodeInfo { return d.last.Load().nodes }
+func (d *Directory) Last() []nodestore.NodeInfo { return d.last.Load().nodes }
 
 // Recent is Read for an event that may affect all nodes at once. It accepts an age of 20 ms for each node, so that
 // all nodes together make at most 50 calls a second.
-func (d *Directory) Recent(ctx context.Context) ([]queue.NodeInfo, error) {
+func (d *Directory) Recent(ctx context.Context) ([]nodestore.NodeInfo, error) {
 	return d.Read(ctx, time.Duration(len(d.Last()))*20*time.Millisecond)
 }
 

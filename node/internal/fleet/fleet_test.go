@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kelpiehq/kelpie/queue"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 )
 
 func TestTurnsAreSpreadEvenly(t *testing.T) {
@@ -28,22 +28,22 @@ func TestTurnsAreSpreadEvenly(t *testing.T) {
 	}
 }
 
-func describe(n int) (nodes []queue.NodeInfo) {
+func describe(n int) (nodes []nodestore.NodeInfo) {
 	for i := range n {
-		nodes = append(nodes, queue.NodeInfo{Session: fmt.Sprint(i), Queues: map[string]int{"q": 1}, Kinds: []string{"k"}, Workers: 1})
+		nodes = append(nodes, nodestore.NodeInfo{Session: fmt.Sprint(i), Queues: map[string]int{"q": 1}, Kinds: []string{"k"}, Workers: 1})
 	}
 	return nodes
 }
 
 func TestOnlyNodesThatDoTheSameCount(t *testing.T) {
 	t.Parallel()
-	for name, change := range map[string]func(*queue.NodeInfo){
-		"it drains":                   func(n *queue.NodeInfo) { n.Draining = true },
-		"it has other kinds":          func(n *queue.NodeInfo) { n.Kinds = []string{"other"} },
-		"it has other queues":         func(n *queue.NodeInfo) { n.Queues = nil },
-		"it has no workers":           func(n *queue.NodeInfo) { n.Workers = 0 },
-		"it has pull workers":         func(n *queue.NodeInfo) { n.Pulled = map[string][]string{"q": {"k"}} },
-		"it has not described itself": func(n *queue.NodeInfo) { *n = queue.NodeInfo{Session: n.Session} },
+	for name, change := range map[string]func(*nodestore.NodeInfo){
+		"it drains":                   func(n *nodestore.NodeInfo) { n.Draining = true },
+		"it has other kinds":          func(n *nodestore.NodeInfo) { n.Kinds = []string{"other"} },
+		"it has other queues":         func(n *nodestore.NodeInfo) { n.Queues = nil },
+		"it has no workers":           func(n *nodestore.NodeInfo) { n.Workers = 0 },
+		"it has pull workers":         func(n *nodestore.NodeInfo) { n.Pulled = map[string][]string{"q": {"k"}} },
+		"it has not described itself": func(n *nodestore.NodeInfo) { *n = nodestore.NodeInfo{Session: n.Session} },
 	} {
 		nodes := describe(10)
 		change(&nodes[0])
@@ -56,7 +56,7 @@ func TestOnlyNodesThatDoTheSameCount(t *testing.T) {
 func TestAViewFollowsTheSessionsWithFewCalls(t *testing.T) {
 	t.Parallel()
 	live, calls := 0, 0
-	v, d := NewView("0"), NewDirectory(func(context.Context) ([]queue.NodeInfo, error) {
+	v, d := NewView("0"), NewDirectory(func(context.Context) ([]nodestore.NodeInfo, error) {
 		calls++
 		if live == 99 {
 			return nil, errors.New("no answer")

@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/kelpiehq/kelpie/queue"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 )
 
 // A node may leave a routine check of a queue only to nodes that would act on the result, which are the nodes that
@@ -41,7 +41,7 @@ type View struct {
 type counts struct {
 	from     *snapshot
 	live     int // the number of live sessions at that time
-	own      queue.NodeInfo
+	own      nodestore.NodeInfo
 	queues   map[string]Share
 	requests map[string]Share // by the values of NodeInfo.Passing
 }
@@ -130,12 +130,12 @@ func (v *View) maxAge(d *Directory, live int, pulled map[string][]string) time.D
 // partners of this session, so count subtracts their number from each share.
 func count(from *snapshot, session string, live int) *counts {
 	c := &counts{from: from, live: live, queues: map[string]Share{}, requests: map[string]Share{}}
-	at := slices.IndexFunc(from.nodes, func(n queue.NodeInfo) bool { return n.Session == session })
+	at := slices.IndexFunc(from.nodes, func(n nodestore.NodeInfo) bool { return n.Session == session })
 	if at < 0 {
 		return c
 	}
 	c.own = from.nodes[at]
-	shareAmong := func(isPartner func(*queue.NodeInfo) bool) (s Share) {
+	shareAmong := func(isPartner func(*nodestore.NodeInfo) bool) (s Share) {
 		for i := range from.nodes {
 			n := &from.nodes[i]
 			if i == at {
@@ -150,23 +150,23 @@ func count(from *snapshot, session string, live int) *counts {
 	}
 	for _, name := range slices.AppendSeq(slices.Collect(maps.Keys(c.own.Queues)), maps.Keys(c.own.Pulled)) {
 		if handles(&c.own, name) || len(c.own.Pulled[name]) > 0 {
-			c.queues[name] = shareAmong(func(n *queue.NodeInfo) bool { return takeSame(&c.own, n, name) })
+			c.queues[name] = shareAmong(func(n *nodestore.NodeInfo) bool { return takeSame(&c.own, n, name) })
 		}
 	}
 	for _, id := range c.own.Passing {
-		c.requests[id] = shareAmong(func(n *queue.NodeInfo) bool { return slices.Contains(n.Passing, id) })
+		c.requests[id] = shareAmong(func(n *nodestore.NodeInfo) bool { return slices.Contains(n.Passing, id) })
 	}
 	return c
 }
 
-func handles(n *queue.NodeInfo, name string) bool {
+func handles(n *nodestore.NodeInfo, name string) bool {
 	_, serves := n.Queues[name]
 	return serves && n.Workers > 0
 }
 
 // takeSame reports whether two nodes take the same kinds from a queue, both for their handlers and for their pull
 // workers.
-func takeSame(a, b *queue.NodeInfo, name string) bool {
+func takeSame(a, b *nodestore.NodeInfo, name string) bool {
 	if handles(a, name) != handles(b, name) || !slices.Equal(a.Pulled[name], b.Pulled[name]) {
 		return false
 	}

@@ -3,7 +3,7 @@ package handlers
 import (
 	"strings"
 
-	"github.com/kelpiehq/kelpie/queue"
+	"github.com/kelpiehq/kelpie/internal/rules/errorcause"
 )
 
 const maxErrorLine = 500 // bytes
@@ -20,6 +20,6 @@ func ErrorLine(err error) (line string) {
 			line = "an error whose text panics"
 		}
 	}()
-	line = queue.ErrorLine(err.Error())
+	line = errorcause.Line(err.Error())
 	return strings.ToValidUTF8(line[:min(len(line), maxErrorLine)], "")
 }

@@ -8,18 +8,18 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/node/internal/waits"
-	"github.com/kelpiehq/kelpie/queue"
 )
 
 // Set holds the handler of each kind. The zero value is an empty set. It is safe for concurrent use.
 type Set struct {
 	changed atomic.Pointer[chan struct{}]
-	all     atomic.Pointer[map[string]queue.Handler]
+	all     atomic.Pointer[map[string]jobrun.Handler]
 }
 
 // All returns the handlers by kind. The caller must not change the map.
-func (h *Set) All() map[string]queue.Handler {
+func (h *Set) All() map[string]jobrun.Handler {
 	if all := h.all.Load(); all != nil {
 		return *all
 	}
@@ -27,23 +27,23 @@ func (h *Set) All() map[string]queue.Handler {
 }
 
 // Of returns the handler of a kind, or nil.
-func (h *Set) Of(kind string) queue.Handler { return h.All()[kind] }
+func (h *Set) Of(kind string) jobrun.Handler { return h.All()[kind] }
 
 // Kinds returns the kinds that have a handler, sorted.
 func (h *Set) Kinds() []string { return slices.Sorted(maps.Keys(h.All())) }
 
 // With returns a copy of the handlers with some changes applied, and leaves the set as it is. A nil handler in
 // changes removes its kind.
-func (h *Set) With(changes map[string]queue.Handler) map[string]queue.Handler {
-	all := map[string]queue.Handler{}
+func (h *Set) With(changes map[string]jobrun.Handler) map[string]jobrun.Handler {
+	all := map[string]jobrun.Handler{}
 	maps.Copy(all, h.All())
 	maps.Copy(all, changes)
-	maps.DeleteFunc(all, func(_ string, handler queue.Handler) bool { return handler == nil })
+	maps.DeleteFunc(all, func(_ string, handler jobrun.Handler) bool { return handler == nil })
 	return all
 }
 
 // Replace makes all the new map of handlers. Attempts that already run keep their old handler.
-func (h *Set) Replace(all map[string]queue.Handler) {
+func (h *Set) Replace(all map[string]jobrun.Handler) {
 	h.all.Store(&all)
 	if changed := h.changed.Load(); changed != nil {
 		waits.Notify(*changed)

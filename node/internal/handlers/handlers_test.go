@@ -5,17 +5,17 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/kelpiehq/kelpie/queue"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 )
 
 func TestAReplacementLeavesEarlierMapsAlone(t *testing.T) {
 	var s Set
-	h := func(context.Context, *queue.Claim) error { return nil }
-	s.Replace(s.With(map[string]queue.Handler{"b": h, "old": h}))
+	h := func(context.Context, *jobrun.Claim) error { return nil }
+	s.Replace(s.With(map[string]jobrun.Handler{"b": h, "old": h}))
 	before, changed := s.All(), make(chan struct{}, 1)
 	s.Notify(changed)
 
-	next := s.With(map[string]queue.Handler{"a": h, "old": nil})
+	next := s.With(map[string]jobrun.Handler{"a": h, "old": nil})
 	if s.Of("a") != nil || len(changed) > 0 {
 		t.Error("With has changed the set")
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/historystore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
@@ -25,8 +26,8 @@ func newSet(r *Reading) *Set {
 	})
 }
 
-func claim(kind string) *queue.Claim {
-	return &queue.Claim{Info: queue.Info{Queue: "mail", Kind: kind}}
+func claim(kind string) *jobrun.Claim {
+	return &jobrun.Claim{Info: queue.Info{Queue: "mail", Kind: kind}}
 }
 
 const absent = -1
@@ -102,7 +103,7 @@ func TestTheLabelsOfKindsAreBounded(t *testing.T) {
 	m := newSet(&Reading{})
 	m.Overrun(claim("no handler"))
 	for i := range maxPulledMeters + 2 {
-		m.PulledMeters(&queue.Claim{Info: queue.Info{Queue: "kelpie.cron.db1", Kind: fmt.Sprint(i)}}).Ended(time.Now())
+		m.PulledMeters(&jobrun.Claim{Info: queue.Info{Queue: "kelpie.cron.db1", Kind: fmt.Sprint(i)}}).Ended(time.Now())
 	}
 	for i := range maxPulledMeters + 2 {
 		m.PulledMeters(claim(fmt.Sprint(i))).Ended(time.Now())
@@ -139,9 +140,9 @@ func TestAKindAboveTheLimitOfLabelsIsForgottenAfterTwoSends(t *testing.T) {
 	t.Parallel()
 	m := New(Options{})
 	for i := range maxPulledMeters {
-		m.PulledMeters(&queue.Claim{Info: queue.Info{Queue: fmt.Sprint("q", i)}})
+		m.PulledMeters(&jobrun.Claim{Info: queue.Info{Queue: fmt.Sprint("q", i)}})
 	}
-	c := &queue.Claim{Info: queue.Info{Queue: "default", Kind: "thumb"}}
+	c := &jobrun.Claim{Info: queue.Info{Queue: "default", Kind: "thumb"}}
 	m.PulledMeters(c).Started(c, time.Now())
 	for send, want := range []bool{true, true, false} {
 		if got := slices.ContainsFunc(m.activities.toSend(), func(a *historystore.Activity) bool { return a.Kind == "thumb" }); got != want {

@@ -59,7 +59,7 @@ func (g *stuckGauge) collect(ctx context.Context, s sample, redis *conns.Set, qu
 	}
 	slices.SortStableFunc(all, func(a, b *queueSearch) int { return a.readAt.Compare(b.readAt) })
 	for step, open := 0, all; err == nil && step < searchSteps && len(open) > 0; step++ {
-		open = stepAll(ctx, redis.Data.Store(), stuck.ServedBy(live), open)
+		open = stepAll(ctx, store.Of(redis.Data), stuck.ServedBy(live), open)
 	}
 	for _, search := range all {
 		var age time.Duration

@@ -12,6 +12,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/node/internal/conns"
 	"github.com/kelpiehq/kelpie/node/internal/loglimit"
@@ -90,7 +91,7 @@ func (slowScrape) Deadline() (time.Time, bool) { return time.Unix(1, 0), true }
 func TestAQueueKeepsItsGaugeIfTimeRunsOutButNotIfRedisFails(t *testing.T) {
 	t.Parallel()
 	in, g := delayedQueues(t, 3), &stuckGauge{}
-	st := in.Redis.Data.Store()
+	st := store.Of(in.Redis.Data)
 	infos := testkit.Must(st.Describe(t.Context(), in.Queues...))
 	scrape := func(ctx context.Context) int {
 		return stuckGauges(func(s sample) { g.collect(ctx, s, in.Redis, infos) })

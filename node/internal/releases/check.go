@@ -9,9 +9,9 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/store/releasestore"
 	"github.com/kelpiehq/kelpie/node/internal/handlers"
-	"github.com/kelpiehq/kelpie/queue"
 )
 
 // This file checks the stored jobs. Only one node of a release does so, and its description has the result. If that
@@ -33,9 +33,9 @@ func (r *rounds) checkIfDue(ctx context.Context, own releasestore.Release, reade
 	if hasChecked && !hadFindings && !isRollingOut {
 		return markEvery, nil
 	}
-	nodes, err := r.env.Redis.Data.Nodes(ctx) // no cached list, which may lack a node that has just started
+	nodes, err := nodestore.Of(r.env.Redis.Data).Nodes(ctx) // no cached list, which may lack a node that has just started
 	id := own.ID()
-	isChecker := func(n queue.NodeInfo) bool { return n.Release == id && n.HasCheckedJobs && n.Name != r.env.Node }
+	isChecker := func(n nodestore.NodeInfo) bool { return n.Release == id && n.HasCheckedJobs && n.Name != r.env.Node }
 	if err != nil || (!hasChecked && slices.ContainsFunc(nodes, isChecker)) {
 		return markEvery, err
 	}
@@ -59,10 +59,10 @@ type check struct {
 	own     releasestore.Release
 	readers map[string]Reader
 	former  *former
-	nodes   []queue.NodeInfo
+	nodes   []nodestore.NodeInfo
 }
 
-func (c *check) run(ctx context.Context) (all []queue.UnreadableJobsInfo, _ error) {
+func (c *check) run(ctx context.Context) (all []nodestore.UnreadableJobsInfo, _ error) {
 	queues := slices.Clone(c.own.Queues)
 	if c.former != nil {
 		queues = append(queues, c.former.Queues...)
@@ -78,8 +78,8 @@ func (c *check) run(ctx context.Context) (all []queue.UnreadableJobsInfo, _ erro
 }
 
 // ofQueue returns one finding for each kind. Its example is a job that stops a rollout, if there is one.
-func (c *check) ofQueue(ctx context.Context, name string) ([]queue.UnreadableJobsInfo, error) {
-	byJob := map[string]queue.UnreadableJobsInfo{}
+func (c *check) ofQueue(ctx context.Context, name string) ([]nodestore.UnreadableJobsInfo, error) {
+	byJob := map[string]nodestore.UnreadableJobsInfo{}
 	isWhole, err := c.store.Sample(ctx, name, func(id string, body []byte) {
 		job := jobrun.StoredClaim(name, id, body)
 		if finding, isFound := c.ofJob(job); isFound {
@@ -90,7 +90,7 @@ func (c *check) ofQueue(ctx context.Context, name string) ([]queue.UnreadableJob
 		return nil, err
 	}
 	open, err := c.store.OpenJobs(ctx, name, slices.Sorted(maps.Keys(byJob)))
-	byKind := map[string]queue.UnreadableJobsInfo{}
+	byKind := map[string]nodestore.UnreadableJobsInfo{}
 	for _, id := range open {
 		finding := byJob[id]
 		sum := byKind[finding.Kind]
@@ -105,8 +105,8 @@ func (c *check) ofQueue(ctx context.Context, name string) ([]queue.UnreadableJob
 	return slices.Collect(maps.Values(byKind)), err
 }
 
-func (c *check) ofJob(job *queue.Claim) (_ queue.UnreadableJobsInfo, isFound bool) {
-	finding := queue.UnreadableJobsInfo{Queue: job.Queue, Kind: job.Kind, Job: job.ID}
+func (c *check) ofJob(job *jobrun.Claim) (_ nodestore.UnreadableJobsInfo, isFound bool) {
+	finding := nodestore.UnreadableJobsInfo{Queue: job.Queue, Kind: job.Kind, Job: job.ID}
 	if !c.own.Serves(job.Queue, job.Kind) {
 		finding.IsNew, finding.LacksHandler = true, true
 		return finding, c.losesHandler(job)
@@ -123,7 +123,7 @@ func (c *check) ofJob(job *queue.Claim) (_ queue.UnreadableJobsInfo, isFound boo
 }
 
 // read survives a panic in a user's UnmarshalJSON.
-func read(r Reader, job *queue.Claim) (err error) {
+func read(r Reader, job *jobrun.Claim) (err error) {
 	defer func() {
 		if v := recover(); v != nil {
 			err = fmt.Errorf("panic: %v", v)
@@ -134,8 +134,8 @@ func read(r Reader, job *queue.Claim) (err error) {
 
 // losesHandler is for a job that this release does not serve. It reports that the former release has served the job,
 // and that nobody else will once the rollout has replaced that release everywhere.
-func (c *check) losesHandler(job *queue.Claim) bool {
-	stays := func(n queue.NodeInfo) bool {
+func (c *check) losesHandler(job *jobrun.Claim) bool {
+	stays := func(n nodestore.NodeInfo) bool {
 		pulled := n.Pulled[job.Queue]
 		isPulled := slices.Contains(pulled, job.Kind) || slices.Contains(pulled, jobdata.AnyKind)
 		return isPulled || (n.Release != c.former.id && runs(n, job.Queue, job.Kind))

@@ -11,11 +11,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
 	"github.com/kelpiehq/kelpie/internal/store/breakerstore"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/store/releasestore"
 	"github.com/kelpiehq/kelpie/node/internal/conns"
 	"github.com/kelpiehq/kelpie/node/internal/handlers"
 	"github.com/kelpiehq/kelpie/node/internal/putoff"
-	"github.com/kelpiehq/kelpie/queue"
 )
 
 // This file decides whether an unreadable job waits. Such a job goes back with a delay, and whichever worker claims
@@ -42,7 +42,7 @@ type putOffJobs struct {
 
 // PutOff is for a job whose Go handler has returned an error for which jobrun.IsUnreadable holds. It returns the error
 // with which the job waits, or the same error if the job is dead.
-func (k *Keeper) PutOff(ctx context.Context, c *queue.Claim, cause error) error {
+func (k *Keeper) PutOff(ctx context.Context, c *jobrun.Claim, cause error) error {
 	if k.env.Program == nil {
 		return cause
 	}
@@ -53,7 +53,7 @@ func (k *Keeper) PutOff(ctx context.Context, c *queue.Claim, cause error) error 
 }
 
 // PutOffPulled is PutOff for a job that a pull worker could not read.
-func (k *Keeper) PutOffPulled(ctx context.Context, c *queue.Claim, cause error) error {
+func (k *Keeper) PutOffPulled(ctx context.Context, c *jobrun.Claim, cause error) error {
 	if k.env.IsForTests || jobrun.WorkerOf(c) == "" {
 		return cause
 	}
@@ -62,7 +62,7 @@ func (k *Keeper) PutOffPulled(ctx context.Context, c *queue.Claim, cause error) 
 }
 
 // hasOtherRelease reports whether another program serves the kind of a job, or has lately done so.
-func (k *Keeper) hasOtherRelease(ctx context.Context, c *queue.Claim) (bool, error) {
+func (k *Keeper) hasOtherRelease(ctx context.Context, c *jobrun.Claim) (bool, error) {
 	k.mu.Lock()
 	reader, hasReader := k.readers[c.Kind]
 	k.mu.Unlock()
@@ -78,19 +78,19 @@ func (k *Keeper) hasOtherRelease(ctx context.Context, c *queue.Claim) (bool, err
 	}
 	// A node without a release runs another program too: the command kelpie, or a program with Kelpie 1.9.
 	nodes, err := k.env.Redis.Nodes.Recent(ctx)
-	return slices.ContainsFunc(nodes, func(n queue.NodeInfo) bool {
+	return slices.ContainsFunc(nodes, func(n nodestore.NodeInfo) bool {
 		return n.Release == "" && n.Name != k.env.Node && runs(n, c.Queue, c.Kind)
 	}), err
 }
 
 // runs reports whether a node's own handlers run a kind in a queue.
-func runs(n queue.NodeInfo, name, kind string) bool {
+func runs(n nodestore.NodeInfo, name, kind string) bool {
 	return n.Workers > 0 && n.Queues[name] > 0 && slices.Contains(n.Kinds, kind)
 }
 
 // decide puts a job off if a worker that can read it may come. If Redis could not tell (err), the job waits too,
 // because a wrong guess then costs only time.
-func (k *Keeper) decide(c *queue.Claim, cause error, mayCome bool, err error) error {
+func (k *Keeper) decide(c *jobrun.Claim, cause error, mayCome bool, err error) error {
 	now, wait, line := c.Now().UnixMilli(), jobrun.UnreadableWaitOf(c), handlers.ErrorLine(cause)
 	if err != nil {
 		k.env.Redis.Warn("look for other releases", err)
@@ -121,14 +121,14 @@ func (k *Keeper) decide(c *queue.Claim, cause error, mayCome bool, err error) er
 
 // putOffInfos describes the jobs that this node has put off, and forgets those that have not come back. The caller
 // holds mu.
-func (k *Keeper) putOffInfos() (infos []queue.UnreadableJobsInfo) {
+func (k *Keeper) putOffInfos() (infos []nodestore.UnreadableJobsInfo) {
 	for key, jobs := range k.putOff {
 		now, _ := k.store.ClockOf(key.Queue).Recent()
 		if !jobs.IsCurrent(now) {
 			delete(k.putOff, key)
 			continue
 		}
-		infos = append(infos, queue.UnreadableJobsInfo{
+		infos = append(infos, nodestore.UnreadableJobsInfo{
 			Queue: key.Queue, Kind: key.Kind, Job: jobs.job, Error: jobs.error, Jobs: jobs.Jobs(now), IsPutOff: true, IsNew: jobs.isNew,
 		})
 	}

@@ -29,11 +29,11 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/basics/jsonshape"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/store/releasestore"
 	"github.com/kelpiehq/kelpie/node/internal/conns"
 	"github.com/kelpiehq/kelpie/node/internal/putoff"
 	"github.com/kelpiehq/kelpie/node/internal/waits"
-	"github.com/kelpiehq/kelpie/queue"
 )
 
 const (
@@ -46,7 +46,7 @@ const (
 // Reader is how a handler reads the payloads of its kind.
 type Reader struct {
 	Type *jsonshape.Type
-	Read func(*queue.Claim) error // decodes the payload, and runs nothing
+	Read func(*jobrun.Claim) error // decodes the payload, and runs nothing
 }
 
 // Env is what a Keeper needs of its node.
@@ -74,7 +74,7 @@ type Keeper struct {
 	id         string            // of the node's release; "" before the first round
 	former     *former
 	hasChecked bool
-	stored     []queue.UnreadableJobsInfo // what the last check has found
+	stored     []nodestore.UnreadableJobsInfo // what the last check has found
 	putOff     map[putoff.Key]*putOffJobs
 }
 
@@ -88,7 +88,7 @@ type former struct {
 func New() *Keeper { return &Keeper{putOff: map[putoff.Key]*putOffJobs{}} }
 
 // Connect does no I/O.
-func (k *Keeper) Connect(env Env) { k.env, k.store = env, releasestore.Of(env.Redis.Data.Store()) }
+func (k *Keeper) Connect(env Env) { k.env, k.store = env, releasestore.Of(env.Redis.Data) }
 
 // AddReader notes the handler of a kind.
 func (k *Keeper) AddReader(kind string, r Reader) {
@@ -212,19 +212,19 @@ func (k *Keeper) recentReleases(ctx context.Context) (map[string]releasestore.Re
 }
 
 // Describe adds the release and the unreadable jobs to the node's description. Jobs that stop a rollout come first.
-func (k *Keeper) Describe(n *queue.NodeInfo) {
+func (k *Keeper) Describe(n *nodestore.NodeInfo) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	all := append(k.putOffInfos(), k.stored...)
-	rank := func(u queue.UnreadableJobsInfo) int { return slices.Index([]bool{u.IsNew, true}, true) }
-	slices.SortStableFunc(all, func(a, b queue.UnreadableJobsInfo) int {
+	rank := func(u nodestore.UnreadableJobsInfo) int { return slices.Index([]bool{u.IsNew, true}, true) }
+	slices.SortStableFunc(all, func(a, b nodestore.UnreadableJobsInfo) int {
 		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.Queue, b.Queue), cmp.Compare(a.Kind, b.Kind))
 	})
 	n.Release, n.HasCheckedJobs, n.Unreadable = k.id, k.hasChecked, all[:min(len(all), maxReported)]
 }
 
 // isNew reports that the node's former release could read a job which the node's handler cannot. The caller holds mu.
-func (k *Keeper) isNew(c *queue.Claim) bool {
+func (k *Keeper) isNew(c *jobrun.Claim) bool {
 	reader, hasReader := k.readers[c.Kind]
 	if k.former == nil || !k.former.Serves(c.Queue, c.Kind) || !hasReader {
 		return false

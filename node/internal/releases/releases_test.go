@@ -7,8 +7,8 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/basics/jsonshape"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/store/releasestore"
-	"github.com/kelpiehq/kelpie/queue"
 )
 
 // The tests with whole nodes and Redis are in node/release_test.go.
@@ -16,22 +16,22 @@ import (
 func TestAJobLosesItsHandlerIfOnlyTheFormerReleaseServesIt(t *testing.T) {
 	t.Parallel()
 	before := &former{id: "old", Release: releasestore.Release{Queues: []string{"q"}, Kinds: map[string]*jsonshape.Shape{"mail": jsonshape.Of[[]byte]().Shape}}}
-	running := func(release string, workers int) queue.NodeInfo {
-		return queue.NodeInfo{Release: release, Workers: workers, Queues: map[string]int{"q": 1}, Kinds: []string{"mail"}}
+	running := func(release string, workers int) nodestore.NodeInfo {
+		return nodestore.NodeInfo{Release: release, Workers: workers, Queues: map[string]int{"q": 1}, Kinds: []string{"mail"}}
 	}
 	for name, tt := range map[string]struct {
 		kind  string
-		other queue.NodeInfo
+		other nodestore.NodeInfo
 		want  bool
 	}{
 		"a node that the rollout will replace": {"mail", running("old", 1), true},
 		"another program":                      {"mail", running("other", 1), false},
 		"another program without workers":      {"mail", running("other", 0), true},
-		"a pull worker":                        {"mail", queue.NodeInfo{Pulled: map[string][]string{"q": {"mail"}}}, false},
+		"a pull worker":                        {"mail", nodestore.NodeInfo{Pulled: map[string][]string{"q": {"mail"}}}, false},
 		"a kind that never had a handler":      {"typo", running("old", 1), false},
 	} {
-		c := check{former: before, nodes: []queue.NodeInfo{tt.other}}
-		if got := c.losesHandler(&queue.Claim{Info: jobrun.Info{Queue: "q", Kind: tt.kind}}); got != tt.want {
+		c := check{former: before, nodes: []nodestore.NodeInfo{tt.other}}
+		if got := c.losesHandler(&jobrun.Claim{Info: jobrun.Info{Queue: "q", Kind: tt.kind}}); got != tt.want {
 			t.Errorf("%s: got %v", name, got)
 		}
 	}
@@ -39,7 +39,7 @@ func TestAJobLosesItsHandlerIfOnlyTheFormerReleaseServesIt(t *testing.T) {
 
 func TestAPanicWhileDecodingIsAnError(t *testing.T) {
 	t.Parallel()
-	err := read(Reader{Read: func(*queue.Claim) error { panic("no such colour") }}, nil)
+	err := read(Reader{Read: func(*jobrun.Claim) error { panic("no such colour") }}, nil)
 	if err == nil || !strings.Contains(err.Error(), "no such colour") {
 		t.Errorf("got %v", err)
 	}
@@ -49,10 +49,10 @@ func TestAFullReportKeepsTheJobsThatStopARollout(t *testing.T) {
 	t.Parallel()
 	k := New()
 	for i := range 2 * maxReported {
-		k.stored = append(k.stored, queue.UnreadableJobsInfo{Kind: fmt.Sprint("garbage-", i)})
+		k.stored = append(k.stored, nodestore.UnreadableJobsInfo{Kind: fmt.Sprint("garbage-", i)})
 	}
-	k.stored = append(k.stored, queue.UnreadableJobsInfo{Kind: "mail", IsNew: true})
-	var n queue.NodeInfo
+	k.stored = append(k.stored, nodestore.UnreadableJobsInfo{Kind: "mail", IsNew: true})
+	var n nodestore.NodeInfo
 	k.Describe(&n)
 	if len(n.Unreadable) != maxReported || n.Unreadable[0].Kind != "mail" {
 		t.Errorf("got %+v", n.Unreadable)

@@ -25,7 +25,7 @@ import (
 type attempt struct {
 	context.Context // ends with a cause
 	cancel          context.CancelCauseFunc
-	claim           *queue.Claim
+	claim           *jobrun.Claim
 	session         *Session // nil for a leased job
 	meters          *metrics.Meters
 	span            trace.Span // nil if traces are off
@@ -56,7 +56,7 @@ type attempt struct {
 // so never need a timer.
 const timerAhead = 4 * monitorEvery
 
-func newAttempt(values context.Context, c *queue.Claim, m *metrics.Meters, now time.Time) *attempt {
+func newAttempt(values context.Context, c *jobrun.Claim, m *metrics.Meters, now time.Time) *attempt {
 	a := &attempt{claim: c, meters: m, began: now, ends: now.Add(c.Timeout)}
 	a.Context, a.cancel = context.WithCancelCause(values)
 	return a

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/internal/testkit/virtual"
 	"github.com/kelpiehq/kelpie/queue"
@@ -28,7 +29,7 @@ func TestAJobThatIsAboutToStartIsCountedAndAwaited(t *testing.T) {
 	t.Parallel()
 	virtual.Only(t, func(t *testing.T) {
 		h, parent := newSpace(t), &slowParent{Context: context.Background()}
-		r := h.runner("n1", 1, func(ctx context.Context, _ *queue.Claim) error {
+		r := h.runner("n1", 1, func(ctx context.Context, _ *jobrun.Claim) error {
 			pass(20 * time.Second)
 			return ctx.Err()
 		})

@@ -24,7 +24,7 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-func (s *started) awaitTakeover(t *testing.T, c *queue.Claim) {
+func (s *started) awaitTakeover(t *testing.T, c *jobrun.Claim) {
 	t.Helper()
 	eventually(t, patience, "the lease is taken over", func() bool {
 		_, taken := s.Current().pulls.taken.Load(claimOf(c))
@@ -153,13 +153,13 @@ func TestAClaimStoresTheTermsThatAReportWould(t *testing.T) {
 	for name, group := range map[string]string{"a plain queue": "", "a grouped queue": "tenant"} {
 		t.Run(name, func(t *testing.T) {
 			h, ctx := newSpace(t), t.Context()
-			s := h.client.Store()
+			s := store.Of(h.client)
 			for _, timeout := range []time.Duration{0, time.Minute, 0, 0} {
 				h.enqueue("t5", "a t7", queue.JobOptions{Timeout: timeout, Group: group}) // they look like timeouts
 			}
 			terms := &store.ClaimTerms{Lessees: []store.Lessee{{Worker: "a b;\n", Silence: time.Second}, {Worker: "c", Silence: time.Hour}}, Order: []int{0, 0, 1}, Late: pull.LateStart}
 			reply := testkit.Must(testkit.Must(jobrun.NewSession(s, "a-1")).Fetch(ctx, "default", jobrun.Fetch{Want: 4, Terms: terms}))
-			stored := func(c *queue.Claim) string { return h.rdb.HGet(ctx, s.Keys.Of("default", "progress"), c.ID).Val() }
+			stored := func(c *jobrun.Claim) string { return h.rdb.HGet(ctx, s.Keys.Of("default", "progress"), c.ID).Val() }
 			if len(reply.Claims) != 4 || stored(reply.Claims[3]) != "" {
 				t.Fatalf("%d claims, want 4 and the last one without terms", len(reply.Claims))
 			}
@@ -199,7 +199,7 @@ func TestADurableLeaseNeedsNoCallAfterItsClaim(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {
 		h, reports := newSpace(t), &reportCounter{}
 		r := h.runner("a", 0, nil)
-		r.env.Redis.Data.Store().Redis.AddHook(reports)
+		store.Of(r.env.Redis.Data).Redis.AddHook(reports)
 		n := h.start(r)
 		c := h.LeaseDurable(n.Gateway, time.Hour, queue.JobOptions{})
 		if worker := h.job(c.ID).Worker; worker != "w1" || reports.calls.Load() != 0 {
@@ -223,7 +223,7 @@ func TestDurableLeasesOfManyPollsHaveTheirOwnWorkers(t *testing.T) {
 			polls.Go(func() {
 				name := fmt.Sprint("w", i)
 				c := n.Lease(t, func(r *pull.Request) { r.Worker, r.Durable = name, true })[0]
-				last, _, err := h.client.Store().LastReports(t.Context(), c.Queue, []string{c.ID})
+				last, _, err := store.Of(h.client).LastReports(t.Context(), c.Queue, []string{c.ID})
 				if r := last[c.ID]; r.Worker != name || r.Terms == nil {
 					t.Errorf("the lease of %s is stored as %+v: %v", name, r, err)
 				}
@@ -243,7 +243,7 @@ func TestALeaseLeavesNoOutputForAJobThatKeepsOnlyItsID(t *testing.T) {
 		n := h.gateway("a")
 		testkit.Must(h.client.Enqueue(t.Context(), queue.Request{Kind: "thumb", JobOptions: queue.JobOptions{ID: "order-7"}}))
 		ack := n.Settle(t, n.Lease(t, testpull.DurablePoll("", time.Hour))[0], nil)
-		keys := h.client.Store().Keys
+		keys := store.Of(h.client).Keys
 		if left := h.rdb.Exists(t.Context(), keys.Of("default", "progress"), keys.Of("default", "lines")).Val(); ack != store.AckSettled || left > 0 {
 			t.Errorf("the answer is %c, and %d keys of output are left", ack, left)
 		}

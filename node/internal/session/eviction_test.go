@@ -6,6 +6,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/internal/testkit/virtual"
 	"github.com/kelpiehq/kelpie/queue"
@@ -15,7 +16,7 @@ func TestEvictionDoesNotStopRecovery(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		h, server := newOwnSpace(t, redistest.WithArgs("maxmemory-policy", "volatile-lru"))
-		ctx, key, id := t.Context(), h.client.Store().SweeperKey(), h.enqueue("thumb", "1")
+		ctx, key, id := t.Context(), store.Of(h.client).SweeperKey(), h.enqueue("thumb", "1")
 		h.Orphan("gone-1", queue.DefaultQueue, time.Millisecond)
 		server.Config("maxmemory", "1")
 		h.EndSession("gone-1")

@@ -17,7 +17,7 @@ import (
 // failoverLoop logs each new master behind Sentinels, until ctx ends. If this node is the sweeper, it also writes
 // the change to the audit log.
 func (s *Session) failoverLoop(ctx context.Context) {
-	st := s.env.Redis.Data.Store()
+	st := store.Of(s.env.Redis.Data)
 	if !st.Sentinel.IsUsed() {
 		return
 	}
@@ -42,12 +42,12 @@ func (s *Session) failoverLoop(ctx context.Context) {
 // most of a lease. One broken link between two of three machines can cause that. The node must then give up the
 // sweeper's lock and stop its heartbeats, or it would keep its jobs from a node that can still work.
 func (s *Session) isDeaf() bool {
-	return s.leaseUncertain.Load() && s.env.Redis.Control.Store().Sentinel.Confirms()
+	return s.leaseUncertain.Load() && store.Of(s.env.Redis.Control).Sentinel.Confirms()
 }
 
 // longOutage implements Runner.LongOutage.
 func (s *Session) longOutage(now time.Time) error {
-	st := s.env.Redis.Control.Store()
+	st := store.Of(s.env.Redis.Control)
 	if !st.Sentinel.Confirms() || min(s.lease.silentFor(now), now.Sub(s.born)) < st.Patience || s.redisUp(now) {
 		return nil
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/node/internal/waits"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -71,7 +72,7 @@ func (s *Session) awaitHandBack(done <-chan struct{}) (all bool, silent time.Dur
 		now := time.Now()
 		silent = min(now.Sub(heard), s.lease.silentFor(now))
 		outage := silent
-		if s.env.Redis.Control.Store().Sentinel.Confirms() {
+		if store.Of(s.env.Redis.Control).Sentinel.Confirms() {
 			outage = 0 // a failover usually ends within handBackBound
 		}
 		switch {
@@ -88,7 +89,7 @@ func (s *Session) awaitHandBack(done <-chan struct{}) (all bool, silent time.Dur
 func (s *Session) probeRedis() error {
 	ctx, cancel := context.WithTimeout(context.Background(), askFor)
 	defer cancel()
-	_, _, err := s.env.Redis.Control.Store().LastBeat(ctx, s.id)
+	_, _, err := store.Of(s.env.Redis.Control).LastBeat(ctx, s.id)
 	return err
 }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/internal/testkit/virtual"
 	"github.com/kelpiehq/kelpie/queue"
@@ -125,7 +126,7 @@ func TestAnUncertainLeaseSparesAJobWithOneAttempt(t *testing.T) {
 		s, now := h.lone(), time.Now()
 		running := map[int]*attempt{}
 		for _, allowed := range []int{1, 2} {
-			running[allowed] = newAttempt(t.Context(), &queue.Claim{Info: queue.Info{MaxAttempts: allowed, Timeout: time.Hour}}, nil, now)
+			running[allowed] = newAttempt(t.Context(), &jobrun.Claim{Info: queue.Info{MaxAttempts: allowed, Timeout: time.Hour}}, nil, now)
 			s.fetchers[0].jobs.attempts.add(running[allowed], now)
 		}
 		s.lease.extend(now)
@@ -141,7 +142,7 @@ func TestAnUncertainLeaseSparesAJobWithOneAttempt(t *testing.T) {
 func TestExchangesTellTheWayToo(t *testing.T) {
 	t.Parallel()
 	h := newSpace(t)
-	n := h.start(h.runner("n1", 10, func(context.Context, *queue.Claim) error { return nil }))
+	n := h.start(h.runner("n1", 10, func(context.Context, *jobrun.Claim) error { return nil }))
 	s := n.Current()
 	s.rtt.shortest.Store(int64(time.Hour)) // no quick beat so far
 	var jobs int64

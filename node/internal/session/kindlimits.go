@@ -9,6 +9,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/node/internal/slots"
 )
 
@@ -47,7 +48,7 @@ func (f *fetcher) othersTakeAll(kinds []string) bool {
 		}
 		foreign.remember(kind, &foreignKind{isTaken: true, until: now.Add(announceEvery)})
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-		pulled, err := f.redis.Data.Store().IsPulled(ctx, f.queue, kind)
+		pulled, err := store.Of(f.redis.Data).IsPulled(ctx, f.queue, kind)
 		cancel()
 		if !pulled && err == nil {
 			f.metrics.NoteUnknown(f.queue, kind, now)

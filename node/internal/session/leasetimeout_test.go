@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/features/pull"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/internal/testkit/virtual"
@@ -29,7 +30,7 @@ func TestATimeoutWaitsOneLeaseAfterAnOutage(t *testing.T) {
 			virtual.Only(t, func(t *testing.T) {
 				h, server := newOwnSpace(t)
 				n, o := h.gateway("a"), queue.JobOptions{Timeout: timeout, MaxAttempts: 1}
-				next := func() *queue.Claim { return h.leaseAt(n, tt.takenOver, lease, o) }
+				next := func() *jobrun.Claim { return h.leaseAt(n, tt.takenOver, lease, o) }
 				done, failed, hung := next(), next(), next()
 				if tt.takenOver {
 					h.EndSession("gone-1")
@@ -81,7 +82,7 @@ func TestANewValueAfterHalfTimeStartsTheTimeoutOfALeaseAgain(t *testing.T) {
 			virtual.Only(t, func(t *testing.T) {
 				h := newSpace(t)
 				nodes, o := map[string]*started{"a": h.gateway("a")}, queue.JobOptions{Timeout: timeout, Backoff: queue.Backoff{Base: time.Hour}}
-				var c *queue.Claim
+				var c *jobrun.Claim
 				if holder == "gone-1" {
 					h.enqueue("thumb", "1", o)
 					c = h.Orphan(holder, queue.DefaultQueue, time.Hour)
@@ -158,7 +159,7 @@ func TestLeasesEndHoweverOftenRedisStalls(t *testing.T) {
 			virtual.Only(t, func(t *testing.T) {
 				h, server := newOwnSpace(t)
 				n := h.gateway("a")
-				next := func(timeout time.Duration) *queue.Claim {
+				next := func(timeout time.Duration) *jobrun.Claim {
 					return h.leaseAt(n, holder != "a", lease, queue.JobOptions{Timeout: timeout, MaxAttempts: 1})
 				}
 				hung, silent, healthy := next(5*time.Second), next(time.Hour), next(time.Hour)
@@ -178,8 +179,8 @@ func TestLeasesEndHoweverOftenRedisStalls(t *testing.T) {
 					}
 				}
 				// At least 4 s of each round count as uptime. So three leases take 8 rounds, and a node looks once a lease.
-				within := map[*queue.Claim]time.Duration{hung: time.Minute, silent: 8*8500*time.Millisecond + 2*lease}
-				for c, reason := range map[*queue.Claim]string{hung: queue.ReasonTimeout, silent: queue.ReasonStalled} {
+				within := map[*jobrun.Claim]time.Duration{hung: time.Minute, silent: 8*8500*time.Millisecond + 2*lease}
+				for c, reason := range map[*jobrun.Claim]string{hung: queue.ReasonTimeout, silent: queue.ReasonStalled} {
 					r := h.job(c.ID)
 					if r.State != queue.Dead || r.Errors[0].Reason != reason || r.Errors[0].At.Sub(began) > within[c] {
 						t.Fatalf("want %s within %v of %v; the job is %s: %+v", reason, within[c], began, r.State, r.Errors)
@@ -231,7 +232,7 @@ func TestAResultCountsAfterRedisHasRefusedWritesForLong(t *testing.T) {
 }
 
 // leaseAt leases a new job at n, or for a later takeover at the session gone-1.
-func (h *space) leaseAt(n *started, takenOver bool, lease time.Duration, o queue.JobOptions) *queue.Claim {
+func (h *space) leaseAt(n *started, takenOver bool, lease time.Duration, o queue.JobOptions) *jobrun.Claim {
 	if !takenOver {
 		return h.LeaseDurable(n.Gateway, lease, o)
 	}

@@ -10,7 +10,9 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/internal/testkit/testpull"
 	"github.com/kelpiehq/kelpie/node/internal/breaker"
@@ -68,22 +70,22 @@ func newOwnSpace(t *testing.T, o ...redistest.Option) (*space, *redistest.Server
 
 // runner wires a runner as a node does, without gossip. It has so many workers for the default
 // queue, and a handler for the kind "work". With 0 workers it serves only pull workers.
-func (h *space) runner(name string, workers int, work queue.Handler) *Runner {
+func (h *space) runner(name string, workers int, work jobrun.Handler) *Runner {
 	r, limits := NewRunner(), slots.Limits{Workers: workers}
 	env := Env{
 		Handlers: new(handlers.Set),
 		Name:     name, Heartbeat: 500 * time.Millisecond, Silence: 2 * time.Second, Lease: 15 * time.Second, DrainTimeout: time.Millisecond,
 		Values: context.Background(), Log: zerolog.New(testkit.Log(h.t, name)).With().Timestamp().Logger(), Limiter: loglimit.New(),
 		Breakers: breaker.New(), Losses: dataloss.New(NewID(name)), Peers: gossip.NewPeers("test"), State: testkit.Must(statedir.Open("")),
-		Declared: func() queue.NodeInfo { return queue.NodeInfo{} }, Restore: func(context.Context) {}, Step: func(_ string, f func()) { f() },
+		Declared: func() nodestore.NodeInfo { return nodestore.NodeInfo{} }, Restore: func(context.Context) {}, Step: func(_ string, f func()) { f() },
 	}
 	if workers > 0 {
-		env.Handlers.Replace(map[string]queue.Handler{"work": work})
+		env.Handlers.Replace(map[string]jobrun.Handler{"work": work})
 		limits.Queues = []slots.QueueLimits{{Name: queue.DefaultQueue, Weight: 1}}
 	}
 	env.Pool = slots.New(limits)
-	env.Describe = func() queue.NodeInfo {
-		i := queue.NodeInfo{Name: name, MinorFormat: store.MinorFormat, Kinds: env.Handlers.Kinds()}
+	env.Describe = func() nodestore.NodeInfo {
+		i := nodestore.NodeInfo{Name: name, MinorFormat: store.MinorFormat, Kinds: env.Handlers.Kinds()}
 		i.Workers, i.Queues = env.Pool.Shape()
 		return i
 	}
@@ -92,14 +94,14 @@ func (h *space) runner(name string, workers int, work queue.Handler) *Runner {
 	h.t.Cleanup(env.Redis.Close)
 	env.Breakers.SetModes(func(string) breaker.Mode { return "" })
 	env.Breakers.Connect(breaker.Env{
-		Node: name, Store: env.Redis.Data.Store(), Nodes: env.Redis.Nodes, Running: r.RunningAttempts, Warn: env.Redis.Warn, Log: env.Log,
+		Node: name, Store: store.Of(env.Redis.Data), Nodes: env.Redis.Nodes, Running: r.RunningAttempts, Warn: env.Redis.Warn, Log: env.Log,
 	})
 	r.Connect(env)
 	return r
 }
 
 // untilCancelled is a handler that runs until its context ends.
-func untilCancelled(ctx context.Context, _ *queue.Claim) error {
+func untilCancelled(ctx context.Context, _ *jobrun.Claim) error {
 	<-ctx.Done()
 	return ctx.Err()
 }

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/node/internal/fleet"
-	"github.com/kelpiehq/kelpie/queue"
 )
 
 // Gossip runs for the whole life of a node, but needs some things that only the current session or Redis knows. The
@@ -66,7 +66,7 @@ func (r *Runner) peersMaxAge() time.Duration {
 	for _, id := range r.env.Peers.Sessions() {
 		reached[id] = true
 	}
-	if slices.ContainsFunc(known, func(other queue.NodeInfo) bool { return !reached[other.Session] }) {
+	if slices.ContainsFunc(known, func(other nodestore.NodeInfo) bool { return !reached[other.Session] }) {
 		return 0
 	}
 	return fleet.LongestAge(len(known))

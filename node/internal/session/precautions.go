@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/node/internal/conns"
 	"github.com/kelpiehq/kelpie/node/internal/fleet"
 	"github.com/kelpiehq/kelpie/node/internal/pacing"
@@ -90,7 +91,7 @@ func (w *watcher) lookIfDue(ctx context.Context) {
 	if len(names) == 0 {
 		return
 	}
-	sizes, err := w.redis.Data.Store().Backlogs(ctx, names)
+	sizes, err := store.Of(w.redis.Data).Backlogs(ctx, names)
 	w.lookFailed = err != nil
 	if err != nil && w.own > 0 {
 		w.redis.Failed("look for a backlog", err)

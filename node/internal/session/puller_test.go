@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/features/pull"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/breakerstore"
 	"github.com/kelpiehq/kelpie/internal/testkit/virtual"
 	"github.com/kelpiehq/kelpie/queue"
@@ -115,7 +116,7 @@ func TestPullAnOpenPollKeepsItsWorkerKnown(t *testing.T) {
 
 func TestTheKindsOfAWorkerAreNotedAgainAfterAFailedWrite(t *testing.T) {
 	t.Parallel()
-	s := newSpace(t).client.Store()
+	s := store.Of(newSpace(t).client)
 	p := &puller{fetcher: &fetcher{queue: "default"}}
 	p.notes.heldAt = time.Now()
 	failing, cancel := context.WithCancel(t.Context())

@@ -9,11 +9,11 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/features/pull"
 	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/breakerstore"
 	"github.com/kelpiehq/kelpie/node/internal/conns"
 	"github.com/kelpiehq/kelpie/node/internal/waits"
-	"github.com/kelpiehq/kelpie/queue"
 )
 
 // Only the node that a pull worker calls knows of that worker, but others need to know of it too. Operators want to
@@ -31,10 +31,10 @@ const (
 // worker may hold only one suspect at a time, and Redis decides, because the worker may have got a suspect from
 // another node. This node then claims no further suspect for the worker, until the one that it holds has ended or
 // has saved a new value.
-func (p *puller) assignSuspect(worker string, c *queue.Claim) bool {
+func (p *puller) assignSuspect(worker string, c *jobrun.Claim) bool {
 	ctx, cancel := context.WithTimeout(p.handlersCtx, time.Second)
 	defer cancel()
-	held, assigned, err := breakerstore.Of(p.redis.Data.Store()).AssignSuspect(ctx, worker, c)
+	held, assigned, err := breakerstore.Of(p.redis.Data).AssignSuspect(ctx, worker, c)
 	lift := p.pulls.board.Bar(worker)
 	go func() {
 		defer lift()
@@ -45,7 +45,7 @@ func (p *puller) assignSuspect(worker string, c *queue.Claim) bool {
 		}
 		for began, lasts := time.Now(), true; lasts && waits.Sleep(p.handlersCtx, min(10*time.Millisecond+time.Since(began)/8, time.Second)); {
 			ctx, cancel := context.WithTimeout(p.handlersCtx, conns.CallTimeout)
-			lasts, _ = p.redis.Data.Store().IsStillSuspect(ctx, held) // after an error the next assignment decides
+			lasts, _ = store.Of(p.redis.Data).IsStillSuspect(ctx, held) // after an error the next assignment decides
 			cancel()
 		}
 	}()
@@ -95,7 +95,7 @@ func (p *puller) nameWorkers(leases ...namedLease) {
 				reports[i] = store.Report{ID: l.claim.ID, Token: l.claim.Token(), Worker: l.worker}
 			}
 			ctx, cancel := context.WithTimeout(p.handlersCtx, conns.CallTimeout)
-			if _, err := p.redis.Data.Store().Report(ctx, p.queue, reports); err != nil && waits.Sleep(p.handlersCtx, time.Second) {
+			if _, err := store.Of(p.redis.Data).Report(ctx, p.queue, reports); err != nil && waits.Sleep(p.handlersCtx, time.Second) {
 				p.nameWorkers(some...)
 			}
 			cancel()

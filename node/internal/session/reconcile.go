@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/node/internal/conns"
 	"github.com/kelpiehq/kelpie/node/internal/waits"
 	"github.com/kelpiehq/kelpie/queue"
@@ -142,12 +143,12 @@ func (f *fetcher) reconcile(ctx context.Context) {
 // the same token out for another job.
 type claimed struct{ id, token string }
 
-func claimOf(c *queue.Claim) claimed { return claimed{c.ID, c.Token()} }
+func claimOf(c *jobrun.Claim) claimed { return claimed{c.ID, c.Token()} }
 
 // checkRunning asks Redis only whether the running jobs are still claimed.
 func (f *fetcher) checkRunning(ctx context.Context) {
 	var attempts []*attempt
-	var claims []*queue.Claim
+	var claims []*jobrun.Claim
 	for _, a := range f.jobs.attempts.all() {
 		if !a.decided.Load() {
 			attempts, claims = append(attempts, a), append(claims, a.claim)

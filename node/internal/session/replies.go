@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/node/internal/slots"
@@ -151,7 +152,7 @@ func (f *fetcher) fillsShortBatches(r *request, now time.Time) bool {
 }
 
 // startClaims starts jobs that have slots. It returns the jobs that must be handed back.
-func (f *fetcher) startClaims(claims []*queue.Claim, now, at time.Time) (unstarted []*queue.Claim) {
+func (f *fetcher) startClaims(claims []*jobrun.Claim, now, at time.Time) (unstarted []*jobrun.Claim) {
 	f.session.addStarting(1)
 	defer f.session.addStarting(-1)
 	for _, c := range claims {
@@ -163,7 +164,7 @@ func (f *fetcher) startClaims(claims []*queue.Claim, now, at time.Time) (unstart
 }
 
 // returnUnstarted hands jobs back in their order, and frees their slots.
-func (f *fetcher) returnUnstarted(claims []*queue.Claim) {
+func (f *fetcher) returnUnstarted(claims []*jobrun.Claim) {
 	for _, c := range slices.Backward(claims) { // backwards, because each returned job goes to the front of the queue
 		f.jobs.add(jobrun.Unstarted(c))
 		f.jobs.releaseSlot(c)
@@ -205,7 +206,7 @@ func (f *fetcher) applyFailure(r *request) {
 	case r.isPoll && f.session.Draining(): // this node has ended the poll
 		f.takeBack(r)
 		return
-	case errors.Is(r.err, queue.ErrOvertaken):
+	case errors.Is(r.err, jobdata.ErrOvertaken):
 		f.log.Debug().Msg("a later request was faster, so Redis ignored this one; its content is sent again")
 		f.jobs.putBack(r.exchange.Settle)
 		f.pool.Commit(f.slots, r.reservation, nil, r.reservation.Slots > 0, nil)
@@ -225,7 +226,7 @@ func (f *fetcher) applyFailure(r *request) {
 // takeBack keeps the results of a failed request, so that they are sent again. The next request claims nothing, and
 // reconcile then finds any jobs that the failed request has claimed.
 func (f *fetcher) takeBack(r *request) {
-	unknown := queue.IsUnknown(r.err) || errors.Is(r.err, queue.ErrStale)
+	unknown := queue.IsUnknown(r.err) || errors.Is(r.err, jobdata.ErrStale)
 	for _, result := range r.exchange.Settle {
 		if unknown {
 			result.Again()

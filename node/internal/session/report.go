@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/node/internal/conns"
 	"github.com/kelpiehq/kelpie/node/internal/waits"
-	"github.com/kelpiehq/kelpie/queue"
 )
 
 // A handler can report its progress and write log lines, which users see while the job runs. Those calls only
@@ -30,13 +30,13 @@ func (s *Session) sendReports(ctx context.Context, name string, running []*attem
 	if len(running) == 0 {
 		return
 	}
-	claims := make([]*queue.Claim, len(running))
+	claims := make([]*jobrun.Claim, len(running))
 	for i, a := range running {
 		claims[i] = a.claim
 	}
 	ctx, cancel := context.WithTimeout(ctx, conns.CallTimeout)
 	defer cancel()
-	if err := jobrun.ReportClaims(ctx, s.env.Redis.Data.Store(), name, claims); err != nil && !conns.IsOwn(err) {
+	if err := jobrun.ReportClaims(ctx, store.Of(s.env.Redis.Data), name, claims); err != nil && !conns.IsOwn(err) {
 		s.env.Redis.Warn("report progress", err)
 	}
 }

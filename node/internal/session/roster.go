@@ -2,7 +2,7 @@ package session
 
 import (
 	"github.com/kelpiehq/kelpie/internal/features/pull"
-	"github.com/kelpiehq/kelpie/queue"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 )
 
 // Operators want to see which pull workers are connected, and how many jobs each of them holds. Each node lists its
@@ -10,7 +10,7 @@ import (
 // it with the session's leases and with the times at which workers were last heard.
 
 // pullWorkers describes the workers that poll this node, or whose leases this session watches.
-func (s *Session) pullWorkers() []queue.PullWorkersInfo {
+func (s *Session) pullWorkers() []nodestore.PullWorkersInfo {
 	held := s.pulls.leases.held()
 	for _, taken := range s.pulls.taken.Range {
 		if h := taken.(pull.Held); h.Worker != "" {

@@ -8,8 +8,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/testkit/virtual"
-	"github.com/kelpiehq/kelpie/queue"
 )
 
 // The first beat counted, its answer was lost, and then the others gave this
@@ -31,7 +31,7 @@ func TestLoopsOfLostSessionsEndWithTheNode(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {
 		h := newSpace(t)
 		release := make(chan struct{})
-		n := h.start(h.runner("n1", 10, func(context.Context, *queue.Claim) error { <-release; return nil }))
+		n := h.start(h.runner("n1", 10, func(context.Context, *jobrun.Claim) error { <-release; return nil }))
 		h.enqueue("work", "")
 		eventually(t, patience, "it runs", func() bool { return n.env.Pool.Running() == 1 })
 		first := n.Current()

@@ -8,37 +8,38 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/features/pull"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/internal/testkit/virtual"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
 // savePage saves a new value of a leased job behind the back of its node.
-func (h *space) savePage(c *queue.Claim) {
+func (h *space) savePage(c *jobrun.Claim) {
 	h.t.Helper()
-	if isNew, _, err := h.client.Store().Save(h.t.Context(), c.Queue, c.ID, c.Token(), 1, "page", []byte("1")); !isNew {
+	if isNew, _, err := store.Of(h.client).Save(h.t.Context(), c.Queue, c.ID, c.Token(), 1, "page", []byte("1")); !isNew {
 		h.t.Fatalf("not saved: %v", err)
 	}
 }
 
 func TestPullNoResultUndoesTheResetOfCrashes(t *testing.T) {
 	t.Parallel()
-	settle := func(s pull.Settlement) func(*started, *queue.Claim) {
-		return func(n *started, c *queue.Claim) {
+	settle := func(s pull.Settlement) func(*started, *jobrun.Claim) {
+		return func(n *started, c *jobrun.Claim) {
 			s.Lease = pull.LeaseOf(c)
 			testkit.Must(n.Leases().Settle(context.Background(), []pull.Settlement{s}))
 		}
 	}
 	for name, tt := range map[string]struct {
-		end    func(*started, *queue.Claim)
+		end    func(*started, *jobrun.Claim)
 		stalls int
 	}{
 		"a failure":       {settle(pull.Settlement{Err: errors.New("no")}), 0},
 		"a crash":         {settle(pull.Settlement{Crash: errors.New("no")}), 1},
 		"an interruption": {settle(pull.Settlement{Release: true, Interrupted: true}), 0},
-		"a time-out":      {func(n *started, c *queue.Claim) { n.Current().endLease(pull.LeaseOf(c), queue.ErrTimeout) }, 0},
-		"a stop":          {func(n *started, _ *queue.Claim) { _ = n.stop() }, 0},
-		"a stop that does not wait for Redis": {func(n *started, _ *queue.Claim) {
+		"a time-out":      {func(n *started, c *jobrun.Claim) { n.Current().endLease(pull.LeaseOf(c), queue.ErrTimeout) }, 0},
+		"a stop":          {func(n *started, _ *jobrun.Claim) { _ = n.stop() }, 0},
+		"a stop that does not wait for Redis": {func(n *started, _ *jobrun.Claim) {
 			for _, f := range n.Current().allFetchers() {
 				f.jobs.releaseAll()
 			}
@@ -68,7 +69,7 @@ func TestDurableLeasesKeepTheResetOfCrashesAfterATakeover(t *testing.T) {
 		id := h.Crashed(n.Gateway, "default", 2)
 		c := h.Orphan("gone-1", "default", time.Millisecond)
 		s := n.Current()
-		last, now, err := h.client.Store().LastReports(t.Context(), "default", []string{id})
+		last, now, err := store.Of(h.client).LastReports(t.Context(), "default", []string{id})
 		testkit.Check(t, err)
 		h.savePage(c)
 		result, _ := s.checkTaken(t.Context(), &takenLease{Reported: last[id], claim: c, uptime: new(uptime), shared: func() bool { return false }}, last[id], now.Add(time.Second), time.Hour, ever)

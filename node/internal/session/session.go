@@ -10,7 +10,9 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/lock"
 	"github.com/kelpiehq/kelpie/node/internal/conns"
 	"github.com/kelpiehq/kelpie/node/internal/fleet"
@@ -89,7 +91,7 @@ func newSession(common shared, id string) (_ *Session, err error) {
 	s.awaitsLimits.Store(len(env.Declared().Limits) > 0)
 	s.watch.Every(env.Heartbeat)
 	s.handlersCtx, s.endHandlers = context.WithCancelCause(context.Background())
-	if s.store, err = jobrun.NewSession(env.Redis.Data.Store(), id); err != nil {
+	if s.store, err = jobrun.NewSession(store.Of(env.Redis.Data), id); err != nil {
 		return nil, err
 	}
 	if s.wake, err = env.Redis.NewWaiter(); err != nil {
@@ -110,7 +112,7 @@ func newSession(common shared, id string) (_ *Session, err error) {
 func (s *Session) prepareSweeper() (err error) {
 	env := s.env
 	s.lock, err = lock.New(env.Redis.ControlClient, lock.Options{
-		Key: env.Redis.Control.Store().SweeperKey(), Session: s.id, Log: env.Log,
+		Key: store.Of(env.Redis.Control).SweeperKey(), Session: s.id, Log: env.Log,
 		Alive: func() bool { return s.sweeper.Alive() && env.Redis.CheckFormat() == nil && !s.isDeaf() },
 		Held:  func() bool { return s.lockHolder() != "" },
 	})
@@ -213,7 +215,7 @@ func (s *Session) run(ctx, life context.Context, isFirst bool, leftovers *sync.W
 	defer s.wake.Close()
 	defer s.poke.Close()
 	switch err := s.register(ctx, isFirst); {
-	case errors.Is(err, queue.ErrGone): // the reply to its first heartbeat came too late
+	case errors.Is(err, jobdata.ErrGone): // the reply to its first heartbeat came too late
 		s.lose("marked dead before it had joined")
 		return nil
 	case err != nil:
@@ -263,7 +265,7 @@ func (s *Session) startLoops(ctx context.Context, running *sync.WaitGroup) {
 	for _, l := range s.loops {
 		running.Go(func() { l.start(ctx, l.name == s.env.Stuck) })
 	}
-	running.Go(func() { s.env.Metrics.SendActivity(ctx, s.env.Redis.Data.Store(), &s.log) })
+	running.Go(func() { s.env.Metrics.SendActivity(ctx, store.Of(s.env.Redis.Data), &s.log) })
 	running.Go(func() { s.env.Breakers.Run(ctx) })
 	running.Go(func() { s.countLoop(ctx) })
 	running.Go(func() { s.markMasters(ctx) })
@@ -280,7 +282,7 @@ func (s *Session) register(ctx context.Context, isFirst bool) error {
 	counted := false // a heartbeat without a reply may have registered the session
 	for try := 0; ; try++ {
 		err := s.sendHeartbeat()
-		if err == nil || errors.Is(err, queue.ErrGone) || conns.IsPermanent(err) && isFirst {
+		if err == nil || errors.Is(err, jobdata.ErrGone) || conns.IsPermanent(err) && isFirst {
 			return err
 		}
 		counted = counted || queue.IsUnknown(err)

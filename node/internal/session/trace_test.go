@@ -5,11 +5,11 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/features/pull"
-	"github.com/kelpiehq/kelpie/queue"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 )
 
 func TestTracesThatAreOffAllocateNothing(t *testing.T) {
-	c := new(queue.Claim)
+	c := new(jobrun.Claim)
 	c.SetSpan("00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01")
 	a, result := newAttempt(t.Context(), c, nil, time.Now()), c.Released()
 	if n := testing.AllocsPerRun(10000, func() {

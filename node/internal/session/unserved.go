@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/node/internal/waits"
 )
 
@@ -25,7 +26,7 @@ func (s *Session) expedite(ctx context.Context, queues, kinds []string) {
 	if len(kinds) == 0 {
 		return
 	}
-	space := s.env.Redis.Data.Store()
+	space := store.Of(s.env.Redis.Data)
 	for round := range expediteRounds {
 		call, cancel := context.WithTimeout(ctx, time.Minute)
 		queues = space.Unserved(call, queues, kinds)

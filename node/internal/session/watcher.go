@@ -7,6 +7,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/node/internal/conns"
 	"github.com/kelpiehq/kelpie/node/internal/fleet"
 	"github.com/kelpiehq/kelpie/node/internal/slots"
@@ -197,8 +198,8 @@ func (w *watcher) takeTokens(ctx context.Context, wait *tokenWait, length time.D
 	var err error
 	began := time.Now()
 	if w.takesAll() && w.isBusy && len(wait.queues) > 1 {
-		names, err = w.store.WaitForAllJobs(sentinel.Unconfirmed(ctx), w.wake.Store(), wait.queues, min(length, longestWait))
-	} else if name, failure := w.store.WaitForJobs(ctx, w.wake.Store(), wait.queues, length); name != "" {
+		names, err = w.store.WaitForAllJobs(sentinel.Unconfirmed(ctx), store.Of(w.wake), wait.queues, min(length, longestWait))
+	} else if name, failure := w.store.WaitForJobs(ctx, store.Of(w.wake), wait.queues, length); name != "" {
 		names = []string{name}
 	} else {
 		err = failure

@@ -1,6 +1,8 @@
 package slots
 
-import "github.com/kelpiehq/kelpie/queue"
+import (
+	"github.com/kelpiehq/kelpie/internal/jobrun"
+)
 
 // If Redis is far away and handlers are short, a queue prefetches jobs: it claims them "ahead", before it has slots
 // for them. Those jobs still must not take more than their queue's fair share of the node. So the fetcher asks the
@@ -76,7 +78,7 @@ func (p *Pool) setAheadLocked(s *Queue, hasAhead bool) {
 // StartAhead gives the slots that a queue may use now to the first of its prefetched jobs, and returns how many
 // jobs got a slot. The caller must call Release for each of them. If mustReturn is true, the other jobs cannot
 // expect a slot any more, and must be handed back.
-func (p *Pool) StartAhead(s *Queue, jobs []*queue.Claim) (started int, mustReturn bool) {
+func (p *Pool) StartAhead(s *Queue, jobs []*jobrun.Claim) (started int, mustReturn bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	d := p.demandFor(true)

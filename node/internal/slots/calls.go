@@ -9,9 +9,9 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/node/internal/conns"
-	"github.com/kelpiehq/kelpie/queue"
 )
 
 const (
@@ -33,7 +33,7 @@ type CallLimits struct {
 }
 
 // SizeFor returns the size of a call, which needs a slot for each job.
-func (l *CallLimits) SizeFor(c *queue.Claim) int {
+func (l *CallLimits) SizeFor(c *jobrun.Claim) int {
 	most, setting := l.Pool.SlotsFor(c.Queue, c.Kind)
 	if most < l.Size {
 		l.slotsWarning.Do(func() {
@@ -44,13 +44,13 @@ func (l *CallLimits) SizeFor(c *queue.Claim) int {
 }
 
 // TurnsFor returns how many calls of retried jobs run at a time.
-func (l *CallLimits) TurnsFor(c *queue.Claim) int {
+func (l *CallLimits) TurnsFor(c *jobrun.Claim) int {
 	most, _ := l.Pool.SlotsFor(c.Queue, c.Kind)
 	return cmp.Or(l.Calls, max((most+l.Size-1)/l.Size, fewestTurns))
 }
 
 // Check looks whether the queue's limit is why a call is not full.
-func (l *CallLimits) Check(c *queue.Claim, size int) {
+func (l *CallLimits) Check(c *jobrun.Claim, size int) {
 	now, last := time.Now().UnixNano(), l.checkedAt.Load()
 	if time.Duration(now-last) < limitCheckEvery || !l.checkedAt.CompareAndSwap(last, now) {
 		return

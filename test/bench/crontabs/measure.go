@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -66,7 +67,7 @@ func (f *fleet) measureSync(ctx context.Context) error {
 	if err := f.startAgents(); err != nil {
 		return err
 	}
-	key := f.jobs.Store().Keys.Shared("schedules")
+	key := store.Of(f.jobs).Keys.Shared("schedules")
 	for f.rdb.HLen(ctx, key).Val() < int64(f.hosts*f.entries) {
 		if time.Until(f.one) < time.Minute {
 			return fmt.Errorf("only %d schedules were set in time; raise -sync", f.rdb.HLen(ctx, key).Val())

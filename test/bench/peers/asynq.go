@@ -12,7 +12,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/internal/lab/measure"
-	"github.com/kelpiehq/kelpie/queue"
+	"github.com/kelpiehq/kelpie/internal/store/redisurl"
 )
 
 var asynqSettings = []string{
@@ -32,7 +32,7 @@ type asynqSystem struct {
 }
 
 func openAsynq(c contender) (measure.System, func() error, error) {
-	o, err := queue.ParseURL(c.Address)
+	o, err := redisurl.ParseURL(c.Address)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -15,7 +15,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/lab/aged"
 	"github.com/kelpiehq/kelpie/internal/lab/callcount"
-	"github.com/kelpiehq/kelpie/queue"
+	"github.com/kelpiehq/kelpie/internal/store/redisurl"
 )
 
 const (
@@ -39,7 +39,7 @@ type fleetRun struct {
 
 // run adds the figures of one run to a result. It empties the Redis of the bench afterwards.
 func (c *fleetCase) run(ctx context.Context, address, label string, watch time.Duration, res *result) (err error) {
-	o, err := queue.ParseURL(address)
+	o, err := redisurl.ParseURL(address)
 	if err != nil {
 		return err
 	}

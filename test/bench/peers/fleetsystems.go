@@ -11,6 +11,7 @@ import (
 	"github.com/hibiken/asynq"
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -49,7 +50,7 @@ func (c *fleetCase) open(ctx context.Context, name, addr string) (_ fleetSystem,
 			err = client.Limit(ctx, name, int(c.limit))
 		}
 		if err == nil && c.rate > 0 {
-			err = client.LimitRate(ctx, name, queue.Rate{Jobs: int(c.rate), Per: c.per})
+			err = client.SetLimits(ctx, name, queue.Limits{Rate: &queue.Rate{Jobs: int(c.rate), Per: c.per}})
 		}
 		if err != nil {
 			return nil, nil, errors.Join(err, closeSystem())
@@ -90,7 +91,7 @@ func (k *kelpieFleet) runNode(ctx context.Context, number int, handle func([]byt
 const agedSessions = 1
 
 func (k *kelpieFleet) started(ctx context.Context) int {
-	s := k.client.Store()
+	s := store.Of(k.client)
 	return int(s.Redis.ZCard(ctx, s.Keys.Shared("sessions")).Val()) - agedSessions
 }
 

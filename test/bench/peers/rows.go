@@ -12,7 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/redis/go-redis/v9"
 
-	"github.com/kelpiehq/kelpie/queue"
+	"github.com/kelpiehq/kelpie/internal/store/redisurl"
 )
 
 const (
@@ -45,7 +45,7 @@ type rowsRun struct {
 
 // runRows adds the figures of one run to a result. It empties the Redis of the bench afterwards.
 func runRows(ctx context.Context, redisURL, postgresURL, label string, jobs int, res *result) (err error) {
-	o, err := queue.ParseURL(redisURL)
+	o, err := redisurl.ParseURL(redisURL)
 	if err != nil {
 		return err
 	}

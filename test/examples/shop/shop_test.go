@@ -18,6 +18,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/process"
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -125,7 +126,7 @@ func TestTheShopOnARealRedis(t *testing.T) {
 	must(fmt.Fprintf(conn, "POST /orders HTTP/1.1\r\nHost: shop\r\nExpect: 100-continue\r\nContent-Length: %d\r\n\r\n", len(late)))
 	text(must(http.ReadResponse(answers, nil))) // the handler has begun to read
 	s.Term()
-	redistest.Eventually(t, "the node has left", func() bool { return len(must(client.Nodes(t.Context()))) == 0 })
+	redistest.Eventually(t, "the node has left", func() bool { return len(must(nodestore.Of(client).Nodes(t.Context()))) == 0 })
 	must(io.WriteString(conn, late))
 	if r := must(http.ReadResponse(answers, nil)); r.StatusCode != http.StatusAccepted {
 		t.Errorf("the last order: %s: %s", r.Status, text(r))

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
-	"github.com/kelpiehq/kelpie/queue"
 )
 
 // The flag types here parse and check their value as soon as it is set. Environment variables and the settings file
@@ -79,10 +79,10 @@ func NameFlag(v *string, what, def string) *Value[string] {
 
 // ParseName returns a parser for the name of a queue, a kind or a node.
 func ParseName(what string) func(string) (string, error) {
-	return func(s string) (string, error) { return s, Rule(queue.CheckName(what, s)) }
+	return func(s string) (string, error) { return s, Rule(jobdata.CheckName(what, s)) }
 }
 
-func ParseID(s string) (string, error) { return s, Rule(queue.CheckID(s)) }
+func ParseID(s string) (string, error) { return s, Rule(jobdata.CheckID(s)) }
 
 // IntFlag is an optional integer flag: *v stays nil unless the flag is set.
 func IntFlag(v **int, check func(int64) error) *Value[*int] {

@@ -34,7 +34,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kelpiehq/kelpie/internal/basics/release"
-	"github.com/kelpiehq/kelpie/queue"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
 // Main runs the program and returns its exit code.
@@ -294,7 +294,7 @@ func QuoteArg(arg string) string {
 // CheckNames checks arguments that are names of queues or nodes.
 func CheckNames(what string, names []string) error {
 	for _, name := range names {
-		if err := queue.CheckName(what, name); err != nil {
+		if err := jobdata.CheckName(what, name); err != nil {
 			return Usagef("%w", err)
 		}
 	}

@@ -57,7 +57,7 @@ func (f *auditFlags) check(*cobra.Command, []string) error {
 }
 
 func (f *auditFlags) list(cmd *cobra.Command, c *queue.Client, _ []string) error {
-	entries, err := c.Store().AuditLog(cmd.Context(), store.MaxAuditEntries)
+	entries, err := store.Of(c).AuditLog(cmd.Context(), store.MaxAuditEntries)
 	if err != nil {
 		return f.Explain(err)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -92,7 +93,7 @@ func (f *nodeFlags) check(cmd *cobra.Command, names []string) error {
 }
 
 // change applies do to all sessions of the named nodes, and returns these sessions.
-func (f *nodeFlags) change(cmd *cobra.Command, c *queue.Client, names []string, do func(context.Context, []queue.NodeInfo) error) ([]queue.NodeInfo, error) {
+func (f *nodeFlags) change(cmd *cobra.Command, c *queue.Client, names []string, do func(context.Context, []nodestore.NodeInfo) error) ([]nodestore.NodeInfo, error) {
 	infos, err := findNodes(cmd, &f.Connection, c, names)
 	if err != nil {
 		return nil, err
@@ -153,7 +154,7 @@ func (f *nodeFlags) printJSON(cmd *cobra.Command, c *queue.Client, names []strin
 	if !f.json {
 		return nil
 	}
-	infos, err := c.Nodes(cmd.Context())
+	infos, err := nodestore.Of(c).Nodes(cmd.Context())
 	if err != nil {
 		return f.Explain(err)
 	}
@@ -170,7 +171,7 @@ func (f *nodeFlags) printJSON(cmd *cobra.Command, c *queue.Client, names []strin
 
 // warnOfUnserved prints a warning for each queue that is served only by draining nodes, because its jobs will wait.
 func (f *nodeFlags) warnOfUnserved(cmd *cobra.Command, c *queue.Client, drained []string) error {
-	infos, err := c.Nodes(cmd.Context())
+	infos, err := nodestore.Of(c).Nodes(cmd.Context())
 	if err != nil {
 		return f.Explain(err)
 	}
@@ -208,7 +209,7 @@ type drainAck struct {
 // drain after that many, somebody has probably resumed it.
 const ackTimeoutBeats = 6
 
-func newDrainWait(cmd *cobra.Command, infos []queue.NodeInfo) *drainWait {
+func newDrainWait(cmd *cobra.Command, infos []nodestore.NodeInfo) *drainWait {
 	w := &drainWait{acks: map[string]*drainAck{}}
 	for _, n := range infos {
 		w.acks[n.Session] = &drainAck{last: n.Heartbeat}
@@ -226,7 +227,7 @@ func newDrainWait(cmd *cobra.Command, infos []queue.NodeInfo) *drainWait {
 // A node can appear with a session that did not exist when the wait began. If that session is draining, the node
 // has only lost its old session, and the wait continues. Otherwise the node was restarted and takes jobs again, so
 // missing returns an error.
-func (w *drainWait) missing(infos []queue.NodeInfo) (string, error) {
+func (w *drainWait) missing(infos []nodestore.NodeInfo) (string, error) {
 	var busy []string
 	left := int64(0)
 	w.present = map[string]bool{}
@@ -252,7 +253,7 @@ func (w *drainWait) missing(infos []queue.NodeInfo) (string, error) {
 }
 
 // count notes the latest heartbeat of the node, and returns how many heartbeats were seen since the drain request.
-func (a *drainAck) count(n queue.NodeInfo) int {
+func (a *drainAck) count(n nodestore.NodeInfo) int {
 	if !n.Heartbeat.Equal(a.last) {
 		a.last = n.Heartbeat
 		a.beats++

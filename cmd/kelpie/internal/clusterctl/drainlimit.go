@@ -11,6 +11,8 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -39,7 +41,7 @@ func (f *nodeFlags) parseTimeout(s string) (time.Duration, error) {
 // await waits for the last job of the nodes, and shows the jobs from time to time.
 func (f *nodeFlags) await(cmd *cobra.Command, c *queue.Client, w *drainWait) error {
 	ctx, nextList := cmd.Context(), time.Now().Add(firstListAfter)
-	check := func(infos []queue.NodeInfo) (string, error) {
+	check := func(infos []nodestore.NodeInfo) (string, error) {
 		busy, err := w.missing(infos)
 		if busy != "" && time.Now().After(nextList) {
 			jobs := w.look(ctx, c)
@@ -62,7 +64,7 @@ func (f *nodeFlags) await(cmd *cobra.Command, c *queue.Client, w *drainWait) err
 // them. If Redis cannot be read, w.until keeps its last value.
 func (w *drainWait) look(ctx context.Context, c *queue.Client) string {
 	jobs := w.running(ctx, c)
-	now, err := c.Store().Now(ctx)
+	now, err := store.Of(c).Now(ctx)
 	if err != nil || len(jobs) == 0 {
 		return ""
 	}

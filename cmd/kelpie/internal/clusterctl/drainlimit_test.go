@@ -11,6 +11,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/redisserver"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -44,7 +45,7 @@ func TestADrainWaitsAsLongAsItsJobsMayTake(t *testing.T) {
 				}
 			}))
 			f := &nodeFlags{timeout: time.Millisecond, auto: tt.auto}
-			err := f.await(cmd, c, newDrainWait(cmd, testkit.Must(c.Nodes(t.Context()))))
+			err := f.await(cmd, c, newDrainWait(cmd, testkit.Must(nodestore.Of(c).Nodes(t.Context()))))
 			if got := fmt.Sprint(err); (err != nil || tt.err != "") && got != tt.err || !strings.Contains(shown, tt.shown) {
 				t.Errorf("got %s after %q, want %q after %q", got, shown, tt.err, tt.shown)
 			}
@@ -60,18 +61,18 @@ func drainingNode(t *testing.T, ran time.Duration) (c *queue.Client, beat func(a
 	rdb := redisserver.NewClient(server.Addr(), "")
 	c = testkit.Must(queue.New(rdb, queue.Options{}))
 	t.Cleanup(func() { _, _ = c.Close(), rdb.Close() })
-	testkit.Must(c.Store().Now(ctx))
+	testkit.Must(store.Of(c).Now(ctx))
 	for session, jobs := range map[string]map[string]time.Duration{"a-1": {"short": time.Minute, "long": time.Hour}, "b-1": {"other": 9 * time.Hour}} {
 		for id, timeout := range jobs {
 			testkit.Must(c.Enqueue(ctx, queue.Request{Kind: "export", JobOptions: queue.JobOptions{ID: id, Timeout: timeout}}))
 		}
-		testkit.Must(testkit.Must(jobrun.NewSession(c.Store(), session)).Fetch(ctx, "default", jobrun.Fetch{Want: len(jobs)}))
+		testkit.Must(testkit.Must(jobrun.NewSession(store.Of(c), session)).Fetch(ctx, "default", jobrun.Fetch{Want: len(jobs)}))
 	}
 	server.SetTime(began.Add(ran + 10*time.Millisecond))
-	testkit.Must(c.Store().Now(ctx))
+	testkit.Must(store.Of(c).Now(ctx))
 	beat = func(active int) {
 		info := fmt.Appendf(nil, `{"draining":true,"active":%d}`, active)
-		testkit.Must(c.Store().Heartbeat(ctx, store.Heartbeat{Session: "a-1", Info: info}))
+		testkit.Must(store.Of(c).Heartbeat(ctx, store.Heartbeat{Session: "a-1", Info: info}))
 	}
 	beat(2)
 	return c, beat

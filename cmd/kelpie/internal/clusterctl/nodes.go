@@ -15,6 +15,8 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -26,7 +28,7 @@ import (
 
 var nodeColumns = []string{"NODE", "SESSION", "VERSION", "QUEUES", "ACTIVE", "ROLE", "HEARTBEAT", "SEES"}
 
-func nodeRow(n queue.NodeInfo) []string {
+func nodeRow(n nodestore.NodeInfo) []string {
 	var role, queues []string
 	if n.Sweeper {
 		role = append(role, "sweeper")
@@ -130,16 +132,16 @@ func listNodes(cmd *cobra.Command, s *connect.Connection, c *queue.Client, w *no
 			return err
 		}
 	}
-	lost, err := c.LostNodes(cmd.Context())
+	lost, err := nodestore.Of(c).LostNodes(cmd.Context())
 	if err != nil {
 		return s.Explain(err)
 	}
-	lost = slices.DeleteFunc(lost, func(n queue.LostNode) bool { return len(names) > 0 && !slices.Contains(names, n.Name) })
+	lost = slices.DeleteFunc(lost, func(n nodestore.LostNode) bool { return len(names) > 0 && !slices.Contains(names, n.Name) })
 	live := names
 	if withLost {
 		live = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return indexOfLost(lost, name) >= 0 })
 	}
-	var infos []queue.NodeInfo
+	var infos []nodestore.NodeInfo
 	if len(names) == 0 || len(live) > 0 {
 		if infos, err = findNodes(cmd, s, c, live); err != nil {
 			return err
@@ -154,42 +156,42 @@ func listNodes(cmd *cobra.Command, s *connect.Connection, c *queue.Client, w *no
 	for _, n := range lost {
 		lostTexts = append(lostTexts, fmt.Sprintf("%s (last heartbeat %s, %s ago)", n.Name, n.Heartbeat.Format(time.RFC3339), cli.FormatDuration(n.HeartbeatAge)))
 		if withLost {
-			gone := queue.NodeInfo{Name: n.Name, Session: n.Session, HeartbeatAge: n.HeartbeatAge}
+			gone := nodestore.NodeInfo{Name: n.Name, Session: n.Session, HeartbeatAge: n.HeartbeatAge}
 			v, row := view.NodeOf(gone), nodeRow(gone)
 			v.Lost, row[slices.Index(nodeColumns, "ROLE")] = true, "lost"
 			_ = l.Add(v, row...)
 		}
 	}
-	err = cmp.Or(l.End(cmd.ErrOrStderr(), "no nodes ("+c.Store().Namespace()+`): "kelpie node" starts one`), printWorkers(out, workers))
+	err = cmp.Or(l.End(cmd.ErrOrStderr(), "no nodes ("+store.Of(c).Namespace()+`): "kelpie node" starts one`), printWorkers(out, workers))
 	if len(lost) > 0 && !withLost && !out.JSON {
 		fmt.Fprintln(cmd.ErrOrStderr(), "lost within the last day: "+cli.FirstOf(lostTexts))
 	}
 	return err
 }
 
-func indexOfLost(lost []queue.LostNode, name string) int {
-	return slices.IndexFunc(lost, func(n queue.LostNode) bool { return n.Name == name })
+func indexOfLost(lost []nodestore.LostNode, name string) int {
+	return slices.IndexFunc(lost, func(n nodestore.LostNode) bool { return n.Name == name })
 }
 
 // findNodes returns all sessions of the named nodes, or of all nodes if names is empty. An unknown name is an
 // error.
-func findNodes(cmd *cobra.Command, s *connect.Connection, c *queue.Client, names []string) ([]queue.NodeInfo, error) {
-	infos, err := c.Nodes(cmd.Context())
+func findNodes(cmd *cobra.Command, s *connect.Connection, c *queue.Client, names []string) ([]nodestore.NodeInfo, error) {
+	infos, err := nodestore.Of(c).Nodes(cmd.Context())
 	if err != nil {
 		return nil, s.Explain(err)
 	}
 	for _, name := range names {
-		if slices.ContainsFunc(infos, func(n queue.NodeInfo) bool { return n.Name == name }) {
+		if slices.ContainsFunc(infos, func(n nodestore.NodeInfo) bool { return n.Name == name }) {
 			continue
 		}
 		unknown := cli.NotFoundf(`"kelpie nodes" lists them`, "no such node: %s", name)
-		lost, _ := c.LostNodes(cmd.Context())
+		lost, _ := nodestore.Of(c).LostNodes(cmd.Context())
 		if i := indexOfLost(lost, name); i >= 0 {
 			unknown = cli.NotFoundf(`"kelpie nodes --lost" lists it`, "node %s is lost: its last heartbeat was %s ago", name, cli.FormatDuration(lost[i].HeartbeatAge))
 		}
 		return nil, suggestCommand(cmd, name, unknown)
 	}
-	return slices.DeleteFunc(infos, func(n queue.NodeInfo) bool { return len(names) > 0 && !slices.Contains(names, n.Name) }), nil
+	return slices.DeleteFunc(infos, func(n nodestore.NodeInfo) bool { return len(names) > 0 && !slices.Contains(names, n.Name) }), nil
 }
 
 // nodeWait holds the flags --wait-for and --timeout of "kelpie nodes".
@@ -208,7 +210,7 @@ func (w *nodeWait) check(cmd *cobra.Command, names []string) error {
 // missing returns a check that says which nodes do not take jobs yet.
 func (w *nodeWait) missing(names []string) nodeCheck {
 	seen := liveness{}
-	return func(infos []queue.NodeInfo) (string, error) {
+	return func(infos []nodestore.NodeInfo) (string, error) {
 		var working []string
 		sweeper := false
 		for _, n := range infos {
@@ -238,7 +240,7 @@ func (w *nodeWait) missing(names []string) nodeCheck {
 // has sent another heartbeat, because the heartbeat of a node that was just killed also looks fresh.
 type liveness map[string]time.Time
 
-func (l liveness) alive(n queue.NodeInfo) bool {
+func (l liveness) alive(n nodestore.NodeInfo) bool {
 	first, known := l[n.Session]
 	if !known {
 		l[n.Session] = n.Heartbeat
@@ -248,7 +250,7 @@ func (l liveness) alive(n queue.NodeInfo) bool {
 
 // nodeCheck describes the condition that is still unmet, or returns "" when the wait is
 // over. An error means that the condition can no longer be met.
-type nodeCheck func([]queue.NodeInfo) (missing string, err error)
+type nodeCheck func([]nodestore.NodeInfo) (missing string, err error)
 
 // waitForNodes reads the nodes every 100 ms until check reports that nothing is missing. It keeps trying while
 // Redis fails. When the timeout has passed, it calls more, unless that is nil, and waits for as much longer as more
@@ -257,7 +259,7 @@ func waitForNodes(ctx context.Context, s *connect.Connection, c *queue.Client, t
 	deadline := time.After(timeout)
 	tick := time.Tick(100 * time.Millisecond)
 	for {
-		infos, err := c.Nodes(ctx)
+		infos, err := nodestore.Of(c).Nodes(ctx)
 		missing := ""
 		if err == nil {
 			var useless error

@@ -6,42 +6,42 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kelpiehq/kelpie/queue"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 )
 
 // at returns the node after so many heartbeats.
-func at(beat int, n queue.NodeInfo) queue.NodeInfo {
+func at(beat int, n nodestore.NodeInfo) nodestore.NodeInfo {
 	n.Session, n.Heartbeat = n.Name+"-1", time.Unix(1800000000, 0).Add(time.Duration(beat)*time.Second)
 	return n
 }
 
 func TestWaitForNodesThatAreAliveAndTakeJobs(t *testing.T) {
 	t.Parallel()
-	works := func(name string) queue.NodeInfo { return queue.NodeInfo{Name: name, Workers: 5} }
+	works := func(name string) nodestore.NodeInfo { return nodestore.NodeInfo{Name: name, Workers: 5} }
 	sweeps, drains := works("b"), works("c")
 	sweeps.Sweeper, drains.Draining = true, true
 	for name, tt := range map[string]struct {
-		first, second []queue.NodeInfo
+		first, second []nodestore.NodeInfo
 		names         []string
 		want          string
 	}{
 		"two that beat, and one of them sweeps": {
-			first: []queue.NodeInfo{at(1, works("a")), at(1, sweeps)}, second: []queue.NodeInfo{at(2, works("a")), at(2, sweeps)}},
+			first: []nodestore.NodeInfo{at(1, works("a")), at(1, sweeps)}, second: []nodestore.NodeInfo{at(2, works("a")), at(2, sweeps)}},
 		"one that has not beaten since may be dead": {
-			first: []queue.NodeInfo{at(1, works("a")), at(1, sweeps)}, second: []queue.NodeInfo{at(1, works("a")), at(2, sweeps)},
+			first: []nodestore.NodeInfo{at(1, works("a")), at(1, sweeps)}, second: []nodestore.NodeInfo{at(1, works("a")), at(2, sweeps)},
 			want: "1 of 2 nodes take jobs: b"},
 		"so may the sweeper": {
-			first:  []queue.NodeInfo{at(1, works("a")), at(1, works("d")), at(1, sweeps)},
-			second: []queue.NodeInfo{at(2, works("a")), at(2, works("d")), at(1, sweeps)},
+			first:  []nodestore.NodeInfo{at(1, works("a")), at(1, works("d")), at(1, sweeps)},
+			second: []nodestore.NodeInfo{at(2, works("a")), at(2, works("d")), at(1, sweeps)},
 			want:   `no node is the sweeper: "kelpie sweeper" says why`},
 		"one that drains takes none": {
-			first: []queue.NodeInfo{at(1, drains), at(1, sweeps)}, second: []queue.NodeInfo{at(2, drains), at(2, sweeps)},
+			first: []nodestore.NodeInfo{at(1, drains), at(1, sweeps)}, second: []nodestore.NodeInfo{at(2, drains), at(2, sweeps)},
 			want: "1 of 2 nodes take jobs: b"},
 		"enough, but not the one that is named": {
-			first: []queue.NodeInfo{at(1, works("a")), at(1, sweeps)}, second: []queue.NodeInfo{at(2, works("a")), at(2, sweeps)},
+			first: []nodestore.NodeInfo{at(1, works("a")), at(1, sweeps)}, second: []nodestore.NodeInfo{at(2, works("a")), at(2, sweeps)},
 			names: []string{"a", "z"}, want: "not taking jobs: z"},
 		"one that has only its name yet": {
-			first: []queue.NodeInfo{at(1, queue.NodeInfo{Name: "a"}), at(1, sweeps)}, second: []queue.NodeInfo{at(2, queue.NodeInfo{Name: "a"}), at(2, sweeps)},
+			first: []nodestore.NodeInfo{at(1, nodestore.NodeInfo{Name: "a"}), at(1, sweeps)}, second: []nodestore.NodeInfo{at(2, nodestore.NodeInfo{Name: "a"}), at(2, sweeps)},
 			want: "1 of 2 nodes take jobs: b"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -59,35 +59,35 @@ func TestWaitForNodesThatAreAliveAndTakeJobs(t *testing.T) {
 
 func TestADrainEndsWithTheLastJob(t *testing.T) {
 	t.Parallel()
-	busy, done := queue.NodeInfo{Name: "a", Active: 2, Draining: true}, queue.NodeInfo{Name: "a", Draining: true}
-	silent, other := queue.NodeInfo{Name: "a", Version: "v0"}, queue.NodeInfo{Name: "b", Active: 9}
-	anew := at(1, queue.NodeInfo{Name: "a", Active: 7})
+	busy, done := nodestore.NodeInfo{Name: "a", Active: 2, Draining: true}, nodestore.NodeInfo{Name: "a", Draining: true}
+	silent, other := nodestore.NodeInfo{Name: "a", Version: "v0"}, nodestore.NodeInfo{Name: "b", Active: 9}
+	anew := at(1, nodestore.NodeInfo{Name: "a", Active: 7})
 	anew.Session = "a-2"
 	replaced := at(1, busy)
 	replaced.Session = "a-2"
 	for name, tt := range map[string]struct {
-		infos []queue.NodeInfo
+		infos []nodestore.NodeInfo
 		want  string
 	}{
-		"jobs are left":                                  {[]queue.NodeInfo{at(1, busy), at(1, other)}, "2 jobs on a"},
-		"none is left":                                   {[]queue.NodeInfo{at(1, done), at(1, other)}, ""},
-		"the node has not acknowledged it":               {[]queue.NodeInfo{at(1, silent)}, "a has not acknowledged the drain request"},
-		"the node has ended":                             {[]queue.NodeInfo{at(1, other)}, ""},
-		"it had to take a new session, and drains there": {[]queue.NodeInfo{replaced}, "2 jobs on a"},
+		"jobs are left":                                  {[]nodestore.NodeInfo{at(1, busy), at(1, other)}, "2 jobs on a"},
+		"none is left":                                   {[]nodestore.NodeInfo{at(1, done), at(1, other)}, ""},
+		"the node has not acknowledged it":               {[]nodestore.NodeInfo{at(1, silent)}, "a has not acknowledged the drain request"},
+		"the node has ended":                             {[]nodestore.NodeInfo{at(1, other)}, ""},
+		"it had to take a new session, and drains there": {[]nodestore.NodeInfo{replaced}, "2 jobs on a"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			if got, err := newDrainWait(NewNodes(), []queue.NodeInfo{at(0, silent)}).missing(tt.infos); got != tt.want || err != nil {
+			if got, err := newDrainWait(NewNodes(), []nodestore.NodeInfo{at(0, silent)}).missing(tt.infos); got != tt.want || err != nil {
 				t.Errorf("%q, %v; want %q", got, err, tt.want)
 			}
 		})
 	}
-	e := newDrainWait(NewNodes(), []queue.NodeInfo{at(0, silent)})
-	if _, err := e.missing([]queue.NodeInfo{anew}); err == nil || !strings.Contains(err.Error(), "node a was restarted meanwhile") {
+	e := newDrainWait(NewNodes(), []nodestore.NodeInfo{at(0, silent)})
+	if _, err := e.missing([]nodestore.NodeInfo{anew}); err == nil || !strings.Contains(err.Error(), "node a was restarted meanwhile") {
 		t.Errorf("it was restarted, and takes jobs: %v", err)
 	}
 	for beat := range 2 * ackTimeoutBeats {
-		if _, err := e.missing([]queue.NodeInfo{at(beat, silent)}); err != nil {
+		if _, err := e.missing([]nodestore.NodeInfo{at(beat, silent)}); err != nil {
 			if beat != ackTimeoutBeats || !strings.Contains(err.Error(), "a does not drain") || !errors.Is(e.stopped(t.Context(), nil, err), err) {
 				t.Errorf("after %d heartbeats: %v", beat, err)
 			}

@@ -14,6 +14,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/internal/ops/notifier"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -69,7 +70,7 @@ func (a *queueAction) commandWithAll(cmd *cobra.Command, usage string) *cobra.Co
 	}
 	cmd.RunE = a.Run(connect.Write, checkQueueNames, func(cmd *cobra.Command, c *queue.Client, names []string) (err error) {
 		if a.all {
-			if names, err = c.Store().QueueNames(cmd.Context()); err != nil {
+			if names, err = store.Of(c).QueueNames(cmd.Context()); err != nil {
 				return a.Explain(err)
 			}
 			if names = slices.DeleteFunc(names, func(name string) bool { return name == a.except }); len(names) == 0 {

@@ -19,6 +19,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -321,11 +322,11 @@ func (f *silenceFlags) run(cmd *cobra.Command, c *queue.Client, args []string) e
 	if err != nil {
 		return f.Explain(err)
 	}
-	now, err := c.Store().Now(ctx)
+	now, err := store.Of(c).Now(ctx)
 	if err != nil {
 		return f.Explain(err)
 	}
-	all, err := c.Store().Silences(ctx, now)
+	all, err := store.Of(c).Silences(ctx, now)
 	if err != nil {
 		return f.Explain(err)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -23,7 +24,7 @@ var someQueue = view.QueueFacts{
 	},
 }
 
-var someNode = queue.NodeInfo{
+var someNode = nodestore.NodeInfo{
 	Name: "n1", Session: "n1-abc", Version: "v1.0.0", Gossip: "10.0.0.1:7946", Queues: map[string]int{"web": 1, "mail": 3}, Kinds: []string{"report", "webhook"},
 	Workers: 10, Active: 4, Draining: true, Sweeper: true, Epoch: 1796030661607036, HeartbeatAge: 120 * time.Millisecond, Members: []string{"n1", "n2"},
 }
@@ -48,9 +49,9 @@ func TestQueueAndNodeViews(t *testing.T) {
 		_ = l.Add(view.QueueOf(someQueue), chooseColumns(queueRow(someQueue), true, false)...)
 	}
 	nodes := func(l *cli.Listing) {
-		alone := queue.NodeInfo{Name: "n3", Session: "n3-ghi", Members: []string{"n3"}}
-		bare := queue.NodeInfo{Name: "n2", Session: "n2-def"} // it has not described itself yet
-		for _, n := range []queue.NodeInfo{someNode, alone, bare} {
+		alone := nodestore.NodeInfo{Name: "n3", Session: "n3-ghi", Members: []string{"n3"}}
+		bare := nodestore.NodeInfo{Name: "n2", Session: "n2-def"} // it has not described itself yet
+		for _, n := range []nodestore.NodeInfo{someNode, alone, bare} {
 			_ = l.Add(view.NodeOf(n), nodeRow(n)...)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/limits"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
@@ -35,7 +36,7 @@ func (c *File) Limits() map[string]queue.Limits {
 		return nil
 	}
 	for _, q := range c.fields(queues, limitsKey) {
-		switch err := queue.CheckName("limits of queue", q.key); {
+		switch err := jobdata.CheckName("limits of queue", q.key); {
 		case err != nil:
 			c.fault(q.at, limitsKey, err.Error())
 		case q.value.Kind == yaml.AliasNode:

@@ -41,7 +41,7 @@ func (c *File) Schedules(newFlags ScheduleFlags) (app string, all []queue.Schedu
 	own := slices.DeleteFunc(slices.Clone(c.entries), func(e entry) bool { return !HasNoFlag(e.key) })
 	limitsApp := ""
 	for _, e := range c.distinct(own, "") {
-		switch err := queue.CheckName("app", e.value.Value); {
+		switch err := jobdata.CheckName("app", e.value.Value); {
 		case e.key == schedulesKey:
 			app, all = cmp.Or(app, scheduler.DefaultApp), c.scheduleList(e.value, newFlags)
 		case e.key == limitsKey:

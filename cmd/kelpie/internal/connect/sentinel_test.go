@@ -12,6 +12,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/process"
 	"github.com/kelpiehq/kelpie/chaos/redisserver"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
@@ -49,7 +50,7 @@ func TestTheNamespaceNamesItsDatabase(t *testing.T) {
 	} {
 		c, closeAll, err := (&Connection{Redis: address, Prefix: "shop"}).Dial()
 		testkit.Check(t, err)
-		if got := c.Store().Namespace(); got != want {
+		if got := store.Of(c).Namespace(); got != want {
 			t.Errorf("%s: %q, want %q", address, got, want)
 		}
 		closeAll()

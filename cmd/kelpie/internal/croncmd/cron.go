@@ -24,8 +24,8 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/croncmd/statedir"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/croncmd/table"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/croncmd/unit"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
-	"github.com/kelpiehq/kelpie/queue"
 )
 
 const help = `Run the lines of crontabs. Each line becomes a schedule, so Kelpie shows its runs and their output,
@@ -78,7 +78,7 @@ func (f *hostFlags) add(cmd *cobra.Command, help string) {
 func (f *hostFlags) host(paths []string) (h table.Host, _ error) {
 	own, _ := os.Hostname() // without a name, the check below fails
 	h = table.Host{Name: cmp.Or(f.name, own), OfCron: table.PathsOfCron, LookUp: program.LookUp, PAM: program.PAM{Etc: "/etc"}}
-	if h.Name == "" || queue.CheckName("queue", cronqueue.Of(h.Name)) != nil {
+	if h.Name == "" || jobdata.CheckName("queue", cronqueue.Of(h.Name)) != nil {
 		return h, cli.Errorf(cli.ExitConfig, "choose another with --name", "the name %q must be 1 to 88 of A-Z a-z 0-9 . _ -", h.Name)
 	}
 	for _, path := range paths {

@@ -11,8 +11,8 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/croncmd/statedir"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/croncmd/unit"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
-	"github.com/kelpiehq/kelpie/queue"
 )
 
 const hostHelp = `Say which host this machine is in Kelpie, after its name has changed. Run it on that machine, as the
@@ -58,7 +58,7 @@ func newHostCommand() *cobra.Command {
 			}
 			known := state.Host(present)
 			isOwnName := name == known.Name || name == present
-			if !isOwnName || queue.CheckName("queue", cronqueue.Of(name)) != nil {
+			if !isOwnName || jobdata.CheckName("queue", cronqueue.Of(name)) != nil {
 				return cli.Errorf(cli.ExitConfig, "give one of these two names",
 					"this machine is called %s, and %s has recorded it as %s, so it cannot be %q", present, state.Path, known.Name, name)
 			}

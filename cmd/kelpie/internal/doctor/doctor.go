@@ -28,6 +28,8 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
 	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -73,9 +75,9 @@ type doctor struct {
 	root string // a prefix for the paths of "kelpie machines"; only tests set it
 
 	client   *queue.Client // nil if Redis cannot be used
-	server   queue.Server
+	server   store.Server
 	info     map[string]string // the fields of Redis's INFO; nil if Redis refuses that command
-	nodes    []queue.NodeInfo
+	nodes    []nodestore.NodeInfo
 	nodesErr error // the error from reading nodes
 
 	overviewOnce sync.Once // two checks share one snapshot

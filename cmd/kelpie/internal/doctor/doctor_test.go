@@ -13,21 +13,23 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/internal/basics/release"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-var sound = queue.Server{Engine: "redis", Version: "7.0.15", Role: "master", AOF: true, Fsync: "everysec", Eviction: "noeviction", Replay: "OK"}
+var sound = store.Server{Engine: "redis", Version: "7.0.15", Role: "master", AOF: true, Fsync: "everysec", Eviction: "noeviction", Replay: "OK"}
 
-func changed(change func(*queue.Server)) queue.Server {
+func changed(change func(*store.Server)) store.Server {
 	s := sound
 	change(&s)
 	return s
 }
 
-func someNodes(change func(nodes []queue.NodeInfo)) []queue.NodeInfo {
-	var nodes []queue.NodeInfo
+func someNodes(change func(nodes []nodestore.NodeInfo)) []nodestore.NodeInfo {
+	var nodes []nodestore.NodeInfo
 	for _, name := range []string{"n1", "n2"} {
-		nodes = append(nodes, queue.NodeInfo{Name: name, Version: "v1", Gossip: "10.0.0.1:7946", Members: []string{"n1", "n2"}, Since: time.Now().Add(-time.Hour)})
+		nodes = append(nodes, nodestore.NodeInfo{Name: name, Version: "v1", Gossip: "10.0.0.1:7946", Members: []string{"n1", "n2"}, Since: time.Now().Add(-time.Hour)})
 	}
 	nodes[0].Sweeper = true
 	if change != nil {
@@ -40,29 +42,29 @@ func someNodes(change func(nodes []queue.NodeInfo)) []queue.NodeInfo {
 func TestTheDoctorsJudgement(t *testing.T) {
 	t.Parallel()
 	open, closed := probe{answered: pings}, probe{missed: pings}
-	peers := []queue.NodeInfo{{Name: "n1", Gossip: "10.0.0.1:7946"}, {Name: "n2", Gossip: "10.0.0.2:7947"}}
+	peers := []nodestore.NodeInfo{{Name: "n1", Gossip: "10.0.0.1:7946"}, {Name: "n2", Gossip: "10.0.0.2:7947"}}
 	for name, tt := range map[string]struct {
 		found []finding
 		want  []string
 	}{
 		"an AOF that is written each second may lose two": {judgePersistence(sound, nil), []string{"ok: may lose 2 s"}},
-		"an AOF that is never synced":                     {judgePersistence(changed(func(s *queue.Server) { s.Fsync = "no" }), nil), []string{"warning: appendfsync no"}},
-		"a default user without rights":                   {judgePersistence(changed(func(s *queue.Server) { s.Replay = "no permissions" }), nil), []string{"ok: AOF", "error: may drop all jobs"}},
-		"rights that cannot be seen":                      {judgePersistence(changed(func(s *queue.Server) { s.Replay = "" }), nil), []string{"ok: AOF", "warning: cannot be seen"}},
-		"an AOF on a Redis that hides its settings":       {judgePersistence(changed(func(s *queue.Server) { s.Fsync, s.Replay = "", "" }), nil), []string{"warning: appendfsync cannot be seen"}},
+		"an AOF that is never synced":                     {judgePersistence(changed(func(s *store.Server) { s.Fsync = "no" }), nil), []string{"warning: appendfsync no"}},
+		"a default user without rights":                   {judgePersistence(changed(func(s *store.Server) { s.Replay = "no permissions" }), nil), []string{"ok: AOF", "error: may drop all jobs"}},
+		"rights that cannot be seen":                      {judgePersistence(changed(func(s *store.Server) { s.Replay = "" }), nil), []string{"ok: AOF", "warning: cannot be seen"}},
+		"an AOF on a Redis that hides its settings":       {judgePersistence(changed(func(s *store.Server) { s.Fsync, s.Replay = "", "" }), nil), []string{"warning: appendfsync cannot be seen"}},
 		"a full disk": {judgePersistence(sound, map[string]string{"aof_last_write_status": "err", "rdb_last_bgsave_status": "ok"}),
 			[]string{"ok: AOF", "error: last write to the AOF failed"}},
-		"nothing is kept":    {judgePersistence(changed(func(s *queue.Server) { s.AOF = false }), nil), []string{"error: loses all jobs"}},
-		"no right to CONFIG": {judgePersistence(changed(func(s *queue.Server) { s.AOF, s.NoConfig = false, true }), nil), []string{"warning: whether Redis takes snapshots cannot be seen"}},
-		"an embedded store":  {judgePersistence(queue.Server{Engine: "miniredis"}, nil), []string{"error: keeps nothing"}},
+		"nothing is kept":    {judgePersistence(changed(func(s *store.Server) { s.AOF = false }), nil), []string{"error: loses all jobs"}},
+		"no right to CONFIG": {judgePersistence(changed(func(s *store.Server) { s.AOF, s.NoConfig = false, true }), nil), []string{"warning: whether Redis takes snapshots cannot be seen"}},
+		"an embedded store":  {judgePersistence(store.Server{Engine: "miniredis"}, nil), []string{"error: keeps nothing"}},
 
-		"room is left":       {judgeMemory(changed(func(s *queue.Server) { s.MaxBytes = 100 << 20 }), map[string]string{"used_memory": "10485760"}, false, false), []string{"ok: 10 MiB used, 10 % of maxmemory"}},
+		"room is left":       {judgeMemory(changed(func(s *store.Server) { s.MaxBytes = 100 << 20 }), map[string]string{"used_memory": "10485760"}, false, false), []string{"ok: 10 MiB used, 10 % of maxmemory"}},
 		"it is nearly full":  {judgeMemory(sound, map[string]string{"used_memory": "85", "total_system_memory": "100"}, false, false), []string{"warning: 85 % of the memory of its machine"}},
-		"it is full":         {judgeMemory(changed(func(s *queue.Server) { s.MaxBytes = 100 }), map[string]string{"used_memory": "101"}, false, false), []string{"error: takes no new jobs: 101 B used, 101 %"}},
-		"writes are refused": {judgeMemory(changed(func(s *queue.Server) { s.MaxBytes = 1000 }), map[string]string{"used_memory": "999"}, true, false), []string{"error: takes no new jobs"}},
-		"it evicts the lock": {judgeMemory(changed(func(s *queue.Server) { s.Eviction = "volatile-lru" }), nil, false, false), []string{"warning: deletes history", "warning: does not tell its limit"}},
-		"it evicts":          {judgeMemory(changed(func(s *queue.Server) { s.Eviction = "allkeys-lru" }), nil, false, false), []string{"error: nodes refuse to start", "warning: does not tell its limit"}},
-		"it evicts, as told": {judgeMemory(changed(func(s *queue.Server) { s.Eviction = "allkeys-lru" }), nil, false, true), []string{"warning: allkeys-lru", "warning: does not tell its limit"}},
+		"it is full":         {judgeMemory(changed(func(s *store.Server) { s.MaxBytes = 100 }), map[string]string{"used_memory": "101"}, false, false), []string{"error: takes no new jobs: 101 B used, 101 %"}},
+		"writes are refused": {judgeMemory(changed(func(s *store.Server) { s.MaxBytes = 1000 }), map[string]string{"used_memory": "999"}, true, false), []string{"error: takes no new jobs"}},
+		"it evicts the lock": {judgeMemory(changed(func(s *store.Server) { s.Eviction = "volatile-lru" }), nil, false, false), []string{"warning: deletes history", "warning: does not tell its limit"}},
+		"it evicts":          {judgeMemory(changed(func(s *store.Server) { s.Eviction = "allkeys-lru" }), nil, false, false), []string{"error: nodes refuse to start", "warning: does not tell its limit"}},
+		"it evicts, as told": {judgeMemory(changed(func(s *store.Server) { s.Eviction = "allkeys-lru" }), nil, false, true), []string{"warning: allkeys-lru", "warning: does not tell its limit"}},
 		"it has evicted":     {judgeMemory(sound, map[string]string{"evicted_keys": "1200"}, false, false), []string{"error: deleted 1,200 keys", "warning: does not tell its limit"}},
 
 		"no replica":                    {[]finding{judgeReplication(0, 0, nil)}, []string{"ok: without replicas"}},
@@ -73,7 +75,7 @@ func TestTheDoctorsJudgement(t *testing.T) {
 		"too few replicas":              {[]finding{judgeReplication(0, 1, nil)}, []string{"error: refuses writes"}},
 		"replicas that are waited":      {[]finding{judgeReplication(1, 1, map[string]string{"slave0": "ip=10.0.0.2,state=online"})}, []string{"ok: min-replicas-to-write: 1"}},
 		"hardly a connection left":      {judgeConnections(map[string]string{"connected_clients": "80", "maxclients": "100"}, 0), []string{"warning: 80 of 100"}},
-		"too many nodes":                {judgeConnections(map[string]string{"connected_clients": "3000", "maxclients": "10000"}, neededConnections(make([]queue.NodeInfo, 700), false)), []string{"warning: may open 9,800"}},
+		"too many nodes":                {judgeConnections(map[string]string{"connected_clients": "3000", "maxclients": "10000"}, neededConnections(make([]nodestore.NodeInfo, 700), false)), []string{"warning: may open 9,800"}},
 		"full coverage":                 {[]finding{judgeCoverage("yes")}, []string{"warning: stops while any other"}},
 		"clocks of masters":             {judgeMasterClocks([]time.Duration{0, time.Minute, -time.Minute}), []string{"warning: 2m0s apart"}},
 
@@ -86,11 +88,11 @@ func TestTheDoctorsJudgement(t *testing.T) {
 		"no nodes in this database": {[]finding{judgeNoNodes("prefix a, database 0", map[string]string{"db0": "keys=1", "db10": "keys=9"})},
 			[]string{"ok: none runs yet (prefix a, database 0); other databases with keys: 10"}},
 		"a cluster":                    {judgeNodes(someNodes(nil), "v1"), []string{"ok: 2, version v1 on n1, n2"}},
-		"a rollout":                    {judgeNodes(someNodes(func(n []queue.NodeInfo) { n[0].Version = "v2" }), "v1"), []string{"warning: v1 on n2; v2 on n1"}},
+		"a rollout":                    {judgeNodes(someNodes(func(n []nodestore.NodeInfo) { n[0].Version = "v2" }), "v1"), []string{"warning: v1 on n2; v2 on n1"}},
 		"a package that nobody runs":   {judgeNodes(someNodes(nil), "v2"), []string{"warning: this program is v2"}},
-		"a node that sees nobody":      {judgeNodes(someNodes(func(n []queue.NodeInfo) { n[1].Members = []string{"n2"} }), "v1"), []string{"warning: n2 knows 1 of 2"}},
-		"one that has just started":    {judgeNodes(someNodes(func(n []queue.NodeInfo) { n[1].Members, n[1].Since = []string{"n2"}, time.Now() }), "v1"), []string{"ok: 2"}},
-		"no sweeper":                   {judgeNodes(someNodes(func(n []queue.NodeInfo) { n[0].Sweeper = false }), "v1"), []string{"warning: no node is the sweeper"}},
+		"a node that sees nobody":      {judgeNodes(someNodes(func(n []nodestore.NodeInfo) { n[1].Members = []string{"n2"} }), "v1"), []string{"warning: n2 knows 1 of 2"}},
+		"one that has just started":    {judgeNodes(someNodes(func(n []nodestore.NodeInfo) { n[1].Members, n[1].Since = []string{"n2"}, time.Now() }), "v1"), []string{"ok: 2"}},
+		"no sweeper":                   {judgeNodes(someNodes(func(n []nodestore.NodeInfo) { n[0].Sweeper = false }), "v1"), []string{"warning: no node is the sweeper"}},
 		"all answer":                   {judgePeers(peers, []probe{open, open}, []probe{open, open}), []string{"ok: UDP: n1, n2"}},
 		"UDP is blocked":               {judgePeers(peers, []probe{open, open}, []probe{open, closed}), []string{"ok: UDP: n1", "warning: n2 at 10.0.0.2:7947 answers by TCP and not by UDP"}},
 		"packets get lost":             {judgePeers(peers[:1], []probe{{8, 4}}, []probe{{10, 3}}), []string{"warning: seem to get lost: 7 of 20"}},
@@ -99,7 +101,7 @@ func TestTheDoctorsJudgement(t *testing.T) {
 		"all is blocked":               {judgePeers(peers[:1], []probe{closed}, []probe{closed}), []string{"warning: neither by TCP nor by UDP"}},
 		"a port that is free":          {[]finding{judgeBind(nil, "10.0.0.1:7946", false, nil)}, []string{"ok: is free"}},
 		"any port":                     {[]finding{judgeBind(nil, "10.0.0.1:0", false, nil)}, []string{"ok: any free port"}},
-		"a port of a node":             {[]finding{judgeBind(syscall.EADDRINUSE, "127.0.0.1:7946", false, []queue.NodeInfo{{Name: "n1", Gossip: "127.0.0.1:7946"}})}, []string{"ok: n1 listens"}},
+		"a port of a node":             {[]finding{judgeBind(syscall.EADDRINUSE, "127.0.0.1:7946", false, []nodestore.NodeInfo{{Name: "n1", Gossip: "127.0.0.1:7946"}})}, []string{"ok: n1 listens"}},
 		"a port of another program":    {[]finding{judgeBind(syscall.EADDRINUSE, "127.0.0.1:7946", false, nil)}, []string{"error: in use by another program"}},
 		"one that need not be it":      {[]finding{judgeBind(syscall.EADDRINUSE, "127.0.0.1:7946", true, nil)}, []string{"warning: would take the next free port"}},
 		"an address of somebody else":  {[]finding{judgeBind(fmt.Errorf("listen: %w", syscall.EADDRNOTAVAIL), "10.9.9.9:7946", false, nil)}, []string{"error: not an address of this machine"}},
@@ -250,7 +252,7 @@ func TestVersionsOfApplicationsAreNotCompared(t *testing.T) {
 		{"v7.2.0", old, fmt.Sprintf("different versions: v1.%d on n1; %s on n2", old, own)},
 		{own + "-rc1", release.Minor, fmt.Sprintf("different versions: %s on n2; %[1]s-rc1 on n1", own)},
 	} {
-		found := judgeNodes(someNodes(func(n []queue.NodeInfo) {
+		found := judgeNodes(someNodes(func(n []nodestore.NodeInfo) {
 			n[0].Version, n[0].MinorFormat, n[1].Version, n[1].MinorFormat = tt.version, tt.minor, own, release.Minor
 		}), own)
 		if len(found) != 1 || !strings.Contains(found[0].Found, tt.want) {
@@ -261,7 +263,7 @@ func TestVersionsOfApplicationsAreNotCompared(t *testing.T) {
 
 func TestASilentNodeIsNotCalledTooOld(t *testing.T) {
 	t.Parallel()
-	found := judgeNodes(someNodes(func(n []queue.NodeInfo) {
+	found := judgeNodes(someNodes(func(n []nodestore.NodeInfo) {
 		n[0].MinorFormat, n[0].HeartbeatAge, n[1].MinorFormat = release.Minor-2, time.Minute, release.Minor
 	}), "v"+release.Number())
 	if strings.Contains(fmt.Sprint(found), "successive releases") {
@@ -280,7 +282,7 @@ func TestOnlyAMixOfTwoSuccessiveReleasesIsHarmless(t *testing.T) {
 		"both are two releases behind":    {[2]int{2, 2}, "n1, n2: upgrade one release at a time"},
 		"one is behind, and one is ahead": {[2]int{1, -1}, "n1: upgrade one release at a time"},
 	} {
-		found := judgeNodes(someNodes(func(n []queue.NodeInfo) {
+		found := judgeNodes(someNodes(func(n []nodestore.NodeInfo) {
 			n[0].MinorFormat, n[1].MinorFormat = release.Minor-tt.behind[0], release.Minor-tt.behind[1]
 		}), "v"+release.Number())
 		if len(found) != 1 || found[0].Status != statusWarning || !strings.Contains(fmt.Sprint(found[0]), tt.want) {

@@ -32,7 +32,7 @@ type masterReport struct {
 func (d *doctor) checkMasters(ctx context.Context) (all []finding) {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout-checkGrace)
 	defer cancel()
-	masters, err := store.OnMasters(ctx, d.client.Store(), func(m *store.Store) (masterReport, error) { return d.examineMaster(ctx, m) })
+	masters, err := store.OnMasters(ctx, store.Of(d.client), func(m *store.Store) (masterReport, error) { return d.examineMaster(ctx, m) })
 	if err != nil {
 		return []finding{errorFinding(d.Explain(err))}
 	}
@@ -69,7 +69,7 @@ func (d *doctor) checkMasters(ctx context.Context) (all []finding) {
 	showsMemoryError := slices.ContainsFunc(found, func(f finding) bool { return f.Check == "memory" && f.Status == statusError })
 	allAnswer := len(clocks) == len(masters)
 	// INFO may not show the memory limit, so ask whether writes still work.
-	if !showsMemoryError && allAnswer && errors.Is(d.client.Store().CheckWrites(ctx), queue.ErrFull) {
+	if !showsMemoryError && allAnswer && errors.Is(store.Of(d.client).CheckWrites(ctx), queue.ErrFull) {
 		all = append(all, of("memory", bad(cli.ExitFailed, adviceMoreMemory, "a master is full, and its queues take no new jobs"))...)
 	}
 	return append(all, of("clock", judgeMasterClocks(clocks)...)...)

@@ -9,7 +9,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/internal/machine"
 	"github.com/kelpiehq/kelpie/internal/ops/notifier"
-	"github.com/kelpiehq/kelpie/queue"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 )
 
 func (d *doctor) checkNotify(context.Context) []finding {
@@ -19,7 +19,7 @@ func (d *doctor) checkNotify(context.Context) []finding {
 
 // judgeNotify looks for the nodes that deliver notifications. wanted says that this machine has
 // the setting.
-func judgeNotify(nodes []queue.NodeInfo, wanted bool) []finding {
+func judgeNotify(nodes []nodestore.NodeInfo, wanted bool) []finding {
 	var names []string
 	for _, n := range nodes {
 		if notifier.Delivers(n) {
@@ -27,7 +27,7 @@ func judgeNotify(nodes []queue.NodeInfo, wanted bool) []finding {
 		}
 	}
 	const advice = "start or restart the nodes that have the setting notify; a kind needs a handler"
-	allHaveJustStarted := !slices.ContainsFunc(nodes, func(n queue.NodeInfo) bool { return n.Heartbeat.Sub(n.Since) >= settled })
+	allHaveJustStarted := !slices.ContainsFunc(nodes, func(n nodestore.NodeInfo) bool { return n.Heartbeat.Sub(n.Since) >= settled })
 	switch {
 	case len(names) == 1 && len(nodes) > 1:
 		return []finding{warn("give all nodes the setting notify", "only %s delivers them, so nobody reports its loss", names[0])}

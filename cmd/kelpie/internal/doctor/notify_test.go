@@ -9,23 +9,23 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/machine"
 	"github.com/kelpiehq/kelpie/internal/ops/notifier"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
-	"github.com/kelpiehq/kelpie/queue"
 )
 
 func TestJudgeNotify(t *testing.T) {
-	with, without := queue.NodeInfo{Name: "a", Pulled: map[string][]string{notifier.Queue: {"k"}}}, queue.NodeInfo{Name: "b"}
+	with, without := nodestore.NodeInfo{Name: "a", Pulled: map[string][]string{notifier.Queue: {"k"}}}, nodestore.NodeInfo{Name: "b"}
 	for name, tt := range map[string]struct {
-		nodes  []queue.NodeInfo
+		nodes  []nodestore.NodeInfo
 		wanted bool
 		want   status
 	}{
-		"unused":                 {[]queue.NodeInfo{without}, false, ""},
-		"just started":           {[]queue.NodeInfo{without}, true, statusWarning},
-		"only a guest runs":      {[]queue.NodeInfo{{Name: "vm1-shop", Since: time.Now().Add(-time.Hour), Heartbeat: time.Now()}}, true, statusError},
+		"unused":                 {[]nodestore.NodeInfo{without}, false, ""},
+		"just started":           {[]nodestore.NodeInfo{without}, true, statusWarning},
+		"only a guest runs":      {[]nodestore.NodeInfo{{Name: "vm1-shop", Since: time.Now().Add(-time.Hour), Heartbeat: time.Now()}}, true, statusError},
 		"before the first start": {nil, true, ""},
-		"one of several nodes":   {[]queue.NodeInfo{with, without}, false, statusWarning},
-		"all nodes":              {[]queue.NodeInfo{with, with}, true, statusOK},
+		"one of several nodes":   {[]nodestore.NodeInfo{with, without}, false, statusWarning},
+		"all nodes":              {[]nodestore.NodeInfo{with, with}, true, statusOK},
 	} {
 		if got := append(judgeNotify(tt.nodes, tt.wanted), finding{})[0]; got.Status != tt.want {
 			t.Errorf("%s: %+v, want %q", name, got, tt.want)

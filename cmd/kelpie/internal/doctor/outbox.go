@@ -9,7 +9,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/outboxcmd"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
-	"github.com/kelpiehq/kelpie/queue"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/queue/outbox"
 )
 
@@ -71,10 +71,10 @@ func checkOutbox(ctx context.Context, o outboxcmd.Outbox) (all []finding) {
 }
 
 // judgeRelays reports which nodes relay the named outbox, and warns if nodes run but none of them does.
-func judgeRelays(name string, nodes []queue.NodeInfo) []finding {
+func judgeRelays(name string, nodes []nodestore.NodeInfo) []finding {
 	var names []string
 	for _, n := range nodes {
-		if slices.ContainsFunc(n.Outboxes, func(o queue.OutboxInfo) bool { return o.Name == name }) {
+		if slices.ContainsFunc(n.Outboxes, func(o nodestore.OutboxInfo) bool { return o.Name == name }) {
 			names = append(names, n.Name)
 		}
 	}

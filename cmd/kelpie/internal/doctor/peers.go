@@ -10,7 +10,8 @@ import (
 	"github.com/kelpiehq/kelpie/cluster"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/internal/ops/gossipconf"
-	"github.com/kelpiehq/kelpie/queue"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 )
 
 // Nodes detect each other's crashes quickly by gossip, which needs both TCP and UDP between all machines. A
@@ -69,7 +70,7 @@ func runProbe(ctx context.Context, ping func(context.Context) error) probe {
 
 // checkPeers pings each node by TCP and by UDP.
 func (d *doctor) checkPeers(ctx context.Context) []finding {
-	var peers []queue.NodeInfo
+	var peers []nodestore.NodeInfo
 	for _, n := range d.nodes {
 		if n.Gossip != "" && n.HeartbeatAge < fresh && len(peers) < maxPeers {
 			peers = append(peers, n)
@@ -98,7 +99,7 @@ func (d *doctor) checkPeers(ctx context.Context) []finding {
 
 // judgePeers turns the results of the pings into findings. It advises opening a port only if no ping at all got
 // through that port.
-func judgePeers(peers []queue.NodeInfo, tcp, udp []probe) (all []finding) {
+func judgePeers(peers []nodestore.NodeInfo, tcp, udp []probe) (all []finding) {
 	var well []string
 	for i, n := range peers {
 		host, port, _ := net.SplitHostPort(n.Gossip)
@@ -133,5 +134,5 @@ func (d *doctor) gossipKeys(ctx context.Context) ([][]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return from.Keys(func() ([]byte, error) { return d.client.Store().GossipKey(ctx, nil) })
+	return from.Keys(func() ([]byte, error) { return store.Of(d.client).GossipKey(ctx, nil) })
 }

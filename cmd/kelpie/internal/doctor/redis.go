@@ -19,6 +19,8 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
+	"github.com/kelpiehq/kelpie/internal/store/redisurl"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -38,7 +40,7 @@ func (d *doctor) connectRedis(ctx context.Context) (found finding, done func()) 
 	if err != nil {
 		return errorFinding(err), func() {}
 	}
-	d.server, err = c.Store().Server(ctx)
+	d.server, err = store.Of(c).Server(ctx)
 	if err != nil && !(errors.Is(err, queue.ErrRefused) && strings.Contains(err.Error(), "NOPERM")) {
 		return errorFinding(d.explain(err)), done
 	}
@@ -46,16 +48,16 @@ func (d *doctor) connectRedis(ctx context.Context) (found finding, done func()) 
 	if err != nil {
 		return warn("the missing rights are below", "%s answers, but refuses to report its version", d.Address()), done
 	}
-	d.info, _ = c.Store().Info(ctx) // Server has just read INFO successfully
-	d.nodes, d.nodesErr = c.Nodes(ctx)
+	d.info, _ = store.Of(c).Info(ctx) // Server has just read INFO successfully
+	d.nodes, d.nodesErr = nodestore.Of(c).Nodes(ctx)
 	d.nodes = overview.WithoutReplaced(d.nodes)
-	if errors.Is(d.nodesErr, queue.ErrBusy) && c.Store().Cluster == nil {
+	if errors.Is(d.nodesErr, queue.ErrBusy) && store.Of(c).Cluster == nil {
 		d.client = nil // a busy Redis would not answer the other checks either
 		return errorFinding(d.explain(d.nodesErr)), done
 	}
 	if d.server.TooOld() {
 		d.client = nil // the other checks would blame its missing commands on its settings
-		return bad(cli.ExitConfig, "install "+queue.MinVersion+" or newer, or Valkey", "%s at %s is too old", d.server.Name(), d.Address()), done
+		return bad(cli.ExitConfig, "install "+store.MinVersion+" or newer, or Valkey", "%s at %s is too old", d.server.Name(), d.Address()), done
 	}
 	return fine("%s at %s", d.server.Name(), d.Address()), done
 }
@@ -64,7 +66,7 @@ func (d *doctor) connectRedis(ctx context.Context) (found finding, done func()) 
 // Redis Cluster, where the timeout may come from another master that is down.
 func (d *doctor) isSlow(err error) bool {
 	timedOut := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded)
-	return timedOut && d.client != nil && d.client.Store().Cluster == nil
+	return timedOut && d.client != nil && store.Of(d.client).Cluster == nil
 }
 
 // explain is like Explain, but it describes a Redis that timed out after answering as slow, and not as unreachable.
@@ -88,7 +90,7 @@ func (d *doctor) checkRights(ctx context.Context) []finding {
 	if d.server.Embedded() {
 		return nil
 	}
-	if err := d.client.Store().CheckRights(ctx); err != nil {
+	if err := store.Of(d.client).CheckRights(ctx); err != nil {
 		return []finding{errorFinding(d.explain(err))}
 	}
 	return []finding{fine("the user may do all that nodes and this command line need")}
@@ -103,7 +105,7 @@ func (d *doctor) checkData(ctx context.Context) []finding {
 
 // checkKeys looks for keys of the wrong type, which another program has written.
 func (d *doctor) checkKeys(ctx context.Context) (all []finding) {
-	wrong, err := d.client.Store().CheckKeys(ctx)
+	wrong, err := store.Of(d.client).CheckKeys(ctx)
 	if err != nil && !errors.Is(err, queue.ErrRefused) { // checkRights reports a refusal
 		all = append(all, errorFinding(d.explain(err)))
 	}
@@ -122,7 +124,7 @@ func (d *doctor) checkKeys(ctx context.Context) (all []finding) {
 const askElsewhere = "look in the console of a managed service; on your own Redis, run this as a user with the rights config|get and acl|dryrun"
 
 // judgePersistence says which jobs a crash of Redis, or of its machine, can lose.
-func judgePersistence(s queue.Server, info map[string]string) (all []finding) {
+func judgePersistence(s store.Server, info map[string]string) (all []finding) {
 	const appendonly = overview.AdviceAppendOnly
 	switch {
 	case s.Embedded():
@@ -163,13 +165,13 @@ func judgePersistence(s queue.Server, info map[string]string) (all []finding) {
 }
 
 func (d *doctor) checkMemory(ctx context.Context) []finding {
-	full := errors.Is(d.client.Store().CheckWrites(ctx), queue.ErrFull)
+	full := errors.Is(store.Of(d.client).CheckWrites(ctx), queue.ErrFull)
 	return judgeMemory(d.server, d.info, full, d.Config.AllowEviction || d.Config.AllowJobLoss)
 }
 
 // judgeMemory says how full Redis is, and what happens when it is full. full says that Redis refuses writes for
 // lack of memory, and allowed says that the operator has accepted the eviction of jobs.
-func judgeMemory(s queue.Server, info map[string]string, full, allowed bool) (all []finding) {
+func judgeMemory(s store.Server, info map[string]string, full, allowed bool) (all []finding) {
 	if s.Embedded() {
 		return nil
 	}
@@ -237,7 +239,7 @@ func (d *doctor) checkReplication(ctx context.Context) []finding {
 		}
 	}
 	if least > 0 && d.server.IgnoresReplicas() {
-		return []finding{bad(cli.ExitFailed, "install Redis "+queue.MinVersion+" or newer, or Valkey",
+		return []finding{bad(cli.ExitFailed, "install Redis "+store.MinVersion+" or newer, or Valkey",
 			"Redis %s stores jobs although fewer replicas are there than min-replicas-to-write: a failover loses them", d.server.Version)}
 	}
 	return []finding{judgeReplication(d.server.Replicas, least, d.info)}
@@ -273,7 +275,7 @@ func judgeReplication(replicas, least int, info map[string]string) finding {
 
 // neededConnections returns how many connections the nodes may open to one server under load. On a Redis Cluster a
 // node needs more, because it waits for new jobs on a separate connection for each queue.
-func neededConnections(nodes []queue.NodeInfo, cluster bool) (all int64) {
+func neededConnections(nodes []nodestore.NodeInfo, cluster bool) (all int64) {
 	for _, n := range nodes {
 		need := 14 + min(len(n.Queues), 64)
 		if len(n.Pulled) > 0 {
@@ -309,7 +311,7 @@ const (
 )
 
 func (d *doctor) checkTimes(ctx context.Context) []finding {
-	latency, apart, err := measureTimes(ctx, d.client.Store())
+	latency, apart, err := measureTimes(ctx, store.Of(d.client))
 	if errors.Is(err, queue.ErrRefused) {
 		return nil // checkRights reports it
 	} else if err != nil {
@@ -383,7 +385,7 @@ func (d *doctor) checkRedisHost(context.Context) (all []finding) {
 
 // redisIsHere reports whether Redis runs on this machine, judging by its address.
 func (d *doctor) redisIsHere() bool {
-	network, addrs, err := queue.Endpoints(string(d.Redis))
+	network, addrs, err := redisurl.Endpoints(string(d.Redis))
 	if err != nil || network == "unix" {
 		return err == nil
 	}

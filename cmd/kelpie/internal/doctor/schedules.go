@@ -6,6 +6,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -19,7 +20,7 @@ import (
 // reports a disagreement between nodes at once, whereas checkProblems first allows time for a rollout to finish.
 func (d *doctor) checkSchedules(ctx context.Context) (all []finding) {
 	const most = 20
-	declares := func(n queue.NodeInfo) bool { return n.App != "" }
+	declares := func(n nodestore.NodeInfo) bool { return n.App != "" }
 	if d.Config.App == "" && !slices.ContainsFunc(d.nodes, declares) {
 		return nil
 	}
@@ -47,7 +48,7 @@ func (d *doctor) checkSchedules(ctx context.Context) (all []finding) {
 	if scheduler.IsUnnamed(d.Config.App) {
 		stored = slices.DeleteFunc(stored, func(s queue.ScheduleInfo) bool {
 			return !slices.ContainsFunc(d.Config.Schedules, func(own queue.Schedule) bool { return own.Name == s.Name }) &&
-				slices.ContainsFunc(unnamed, func(n queue.NodeInfo) bool { return checker.Declares(n, s.Name) })
+				slices.ContainsFunc(unnamed, func(n nodestore.NodeInfo) bool { return checker.Declares(n, s.Name) })
 		})
 	}
 	if d.Config.App != "" {
@@ -58,7 +59,7 @@ func (d *doctor) checkSchedules(ctx context.Context) (all []finding) {
 
 // judgeSchedules compares own, the schedules of this machine's file, with the stored schedules. A difference is no
 // fault if no node of the app runs yet, because the node stores its schedules when it starts.
-func judgeSchedules(app string, own []queue.Schedule, stored []queue.ScheduleInfo, nodes []queue.NodeInfo) finding {
+func judgeSchedules(app string, own []queue.Schedule, stored []queue.ScheduleInfo, nodes []nodestore.NodeInfo) finding {
 	rest := map[string]*queue.ScheduleInfo{}
 	for i, s := range stored {
 		rest[s.Name] = &stored[i]
@@ -82,8 +83,8 @@ func judgeSchedules(app string, own []queue.Schedule, stored []queue.ScheduleInf
 	}
 	const sameApp = `give nodes with different schedules different apps (the setting "app")`
 	id := schedulestore.NewScheduleSet(app, set).ID
-	lives := slices.ContainsFunc(nodes, func(n queue.NodeInfo) bool { return n.App == app })
-	loaded := slices.ContainsFunc(nodes, func(n queue.NodeInfo) bool { return n.ScheduleSet == id })
+	lives := slices.ContainsFunc(nodes, func(n nodestore.NodeInfo) bool { return n.App == app })
+	loaded := slices.ContainsFunc(nodes, func(n nodestore.NodeInfo) bool { return n.ScheduleSet == id })
 	switch {
 	case len(taken) > 0:
 		return warn(`rename them, or "kelpie schedules remove" the others`, "another app or a client has taken these names of the file: %s", cli.FirstOf(taken))

@@ -16,6 +16,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/features/flows"
 	"github.com/kelpiehq/kelpie/internal/ops/stuck"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
+	"github.com/kelpiehq/kelpie/internal/rules/errorcause"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -229,7 +230,7 @@ func listJobs(c call, step string, onlyFailed bool) error {
 	for from := 0; ; {
 		page, next, err := c.flow.Jobs(c.ctx, step, onlyFailed, from)
 		for _, j := range page {
-			outcome := cmp.Or(queue.ErrorLine(j.Error), strings.TrimSpace(cli.Preview(j.Result)))
+			outcome := cmp.Or(errorcause.Line(j.Error), strings.TrimSpace(cli.Preview(j.Result)))
 			state := string(j.State)
 			if j.Skipped {
 				state = "skipped"

@@ -162,7 +162,7 @@ func (a *actionFlags) check(cmd *cobra.Command, args []string, byID bool) error 
 
 func checkIDs(_ *cobra.Command, ids []string) error {
 	for _, id := range ids {
-		if err := queue.CheckID(id); err != nil {
+		if err := jobdata.CheckID(id); err != nil {
 			return cli.Usagef("%w", err)
 		}
 	}

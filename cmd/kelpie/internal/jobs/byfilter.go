@@ -75,7 +75,7 @@ func (m *bulkAction) run(ctx context.Context) error {
 	if len(m.states) == 0 {
 		m.states = m.action.States
 	}
-	m.queues, m.away = m.client.Store().Reachable(ctx, m.queues)
+	m.queues, m.away = store.Of(m.client).Reachable(ctx, m.queues)
 	if m.away = m.Explain(m.away); m.away != nil && len(m.queues) == 0 {
 		return m.away
 	}

@@ -107,7 +107,7 @@ func (n *actionByID) warnOfEachCrash(ctx context.Context, q string, ids []string
 	if n.action.Name != store.ActionRetry {
 		return
 	}
-	jobs, _ := n.client.Store().Peek(ctx, q, cli.Map(ids, func(id string) any { return id }), 0) // the retry meets an error too
+	jobs, _ := store.Of(n.client).Peek(ctx, q, cli.Map(ids, func(id string) any { return id }), 0) // the retry meets an error too
 	for i, job := range jobs {
 		if failures := jobdata.ParseHistory(job.History).Failures(); len(failures) > 0 && failures[0].Reason == queue.ReasonStalled {
 			n.warnOfCrashes(ctx, q, queue.Filter{IDs: ids[i : i+1]})

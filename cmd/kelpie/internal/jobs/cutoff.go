@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -18,10 +19,10 @@ func warnOfCutOffHost(ctx context.Context, w io.Writer, c *queue.Client, queues 
 	if len(queues) == 0 {
 		return
 	}
-	nodes, _ := c.Nodes(ctx) // without them the warning is right too
+	nodes, _ := nodestore.Of(c).Nodes(ctx) // without them the warning is right too
 	var reached []string
 	for _, name := range queues {
-		if slices.ContainsFunc(nodes, func(n queue.NodeInfo) bool { return len(n.Pulled[name]) > 0 }) {
+		if slices.ContainsFunc(nodes, func(n nodestore.NodeInfo) bool { return len(n.Pulled[name]) > 0 }) {
 			reached = append(reached, cronqueue.Host(name))
 		} else {
 			fmt.Fprintf(w, "warning: the agent of %[1]s does not reach the nodes, so it may still start the line\n  > comment the line out on %[1]s\n", cronqueue.Host(name))

@@ -12,6 +12,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -84,7 +85,7 @@ func (f *filter) order(q queue.Filter) error {
 // resolve converts the flags into a queue.Filter. An age such as "--since 2h" counts back from the current time of
 // Redis.
 func (f *filter) resolve(ctx context.Context, s *connect.Connection, c *queue.Client) (queue.Filter, error) {
-	q, err := f.selection().Resolve(ctx, c.Store())
+	q, err := f.selection().Resolve(ctx, store.Of(c))
 	if err != nil {
 		return q, s.Explain(err)
 	}

@@ -78,7 +78,7 @@ func (l *listFlags) list(cmd *cobra.Command, c *queue.Client, _ []string) error 
 	}
 	columns, row := jobColumns, jobRow
 	if slices.Contains(l.states, queue.Active) {
-		now, ahead, err := c.Store().Clocks(ctx)
+		now, ahead, err := store.Of(c).Clocks(ctx)
 		if err != nil {
 			return l.Explain(err)
 		}
@@ -86,7 +86,7 @@ func (l *listFlags) list(cmd *cobra.Command, c *queue.Client, _ []string) error 
 	}
 	out := cli.NewOutput(cmd, l.json)
 	list := out.Listing(columns...)
-	queues, away := c.Store().Reachable(ctx, queues)
+	queues, away := store.Of(c).Reachable(ctx, queues)
 	broken := []error{l.Explain(away)}
 	searches, bar := l.filter.selection().Searches(), cli.ProgressBar{}
 	if !l.json || !out.Screen { // a bar would garble JSON on the same screen, which is not written in whole lines
@@ -247,7 +247,7 @@ func (j *jobFlags) flags(cmd *cobra.Command) {
 func (j *jobFlags) show(cmd *cobra.Command, c *queue.Client, args []string) error {
 	r, err := findJob(cmd.Context(), c, j.queue, args[0])
 	if store.AwayQueues(err) != nil {
-		if homes, _ := c.Store().FindQueues(cmd.Context(), args[0]); homes != nil && homes[0] != nil {
+		if homes, _ := store.Of(c).FindQueues(cmd.Context(), args[0]); homes != nil && homes[0] != nil {
 			fmt.Fprintf(cmd.ErrOrStderr(), "warning: %v; a job there may have the same id\n", err)
 			r, err = findJob(cmd.Context(), c, homes[0][0], args[0])
 		}
@@ -267,13 +267,13 @@ func (j *jobFlags) show(cmd *cobra.Command, c *queue.Client, args []string) erro
 		}
 		return out.PrintJSON(b)
 	}
-	isStopping, err := view.IsStopping(cmd.Context(), c.Store(), r)
+	isStopping, err := view.IsStopping(cmd.Context(), store.Of(c), r)
 	if err != nil {
 		return j.Explain(err)
 	}
 	jobText(out.W, r, why.HeldBack, isStopping, why.Wait)
 	// An error is ignored, because this only adds a hint.
-	if text, _ := c.Store().ReadOutput(cmd.Context(), r.Queue, r.ID, store.OutputQuery{}); len(text.Pieces) > 0 {
+	if text, _ := store.Of(c).ReadOutput(cmd.Context(), r.Queue, r.ID, store.OutputQuery{}); len(text.Pieces) > 0 {
 		fmt.Fprintf(out.W, "%-13s\"kelpie jobs output\" prints it\n", "output")
 		// The error of a crontab entry does not say why it failed, but its output may.
 		if r.State == queue.Dead && cronqueue.Is(r.Queue) {

@@ -81,10 +81,10 @@ func printOutput(cmd *cobra.Command, c *queue.Client, out *cli.Output, name, id 
 	if err != nil {
 		return err
 	}
-	read := c.Store().ReadOutput
+	read := store.Of(c).ReadOutput
 	if follow {
 		read = func(ctx context.Context, name, id string, at store.OutputQuery) (store.OutputText, error) {
-			return c.Store().AwaitOutput(ctx, callopts.ReportQueue(&r.Queue).Reach, name, id, at)
+			return store.Of(c).AwaitOutput(ctx, callopts.ReportQueue(&r.Queue).Reach, name, id, at)
 		}
 	}
 	p := outputPrinter{out: out, display: joboutput.Display{IsTerminal: cli.IsTerminal(cmd.OutOrStdout())}}

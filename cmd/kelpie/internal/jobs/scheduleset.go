@@ -10,6 +10,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/rules/cron"
@@ -161,7 +162,7 @@ func newScheduleNext() *cobra.Command {
 		RunE: cli.Run(func(cmd *cobra.Command, args []string) error {
 			s.Cron = args[0]
 			ticks, err := s.Next(from, *count)
-			if err != nil && queue.CheckName("schedule", s.Cron) == nil {
+			if err != nil && jobdata.CheckName("schedule", s.Cron) == nil {
 				return cli.WithHint(`"kelpie schedules show `+s.Cron+`" prints the next ticks of a stored schedule`, err)
 			} else if err != nil {
 				return err

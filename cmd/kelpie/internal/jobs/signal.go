@@ -13,6 +13,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
 	"github.com/kelpiehq/kelpie/internal/basics/plaintext"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -67,7 +68,7 @@ func (s *signalFlags) check(cmd *cobra.Command, args []string) (err error) {
 	if err := checkIDs(cmd, args[:1]); err != nil {
 		return err
 	}
-	if err := queue.CheckName("signal", args[1]); err != nil {
+	if err := jobdata.CheckName("signal", args[1]); err != nil {
 		return cli.WithHint(`the name and the value are two arguments: ID approved '{"by":"ada"}'`, cli.Usagef("%w", err))
 	}
 	text := []byte(append(args[2:], "true")[0])

@@ -14,6 +14,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/stuck"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
+	"github.com/kelpiehq/kelpie/internal/rules/errorcause"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -51,7 +52,7 @@ func jobRow(r queue.Record) []string {
 	last := ""
 	if len(r.Errors) > 0 {
 		f := r.Errors[0]
-		last = withWorker(f.Reason, f.Worker) + cli.Shorten(": "+view.AfterReason(f.Reason, queue.ErrorLine(f.Error)), max(80-len(f.Reason), 40))
+		last = withWorker(f.Reason, f.Worker) + cli.Shorten(": "+view.AfterReason(f.Reason, errorcause.Line(f.Error)), max(80-len(f.Reason), 40))
 	}
 	kind := r.Kind
 	if r.Unique != "" {
@@ -208,7 +209,7 @@ func errorLines(errors []queue.Failure) (lines []string) {
 		whole := strings.ReplaceAll(strings.TrimSpace(view.AfterReason(f.Reason, f.Error)), "\r\n", "\n")
 		text := whole
 		if i > 0 || strings.Contains(whole, "\n") {
-			text = jobdata.CutError(view.AfterReason(f.Reason, queue.ErrorLine(f.Error)), 500)
+			text = jobdata.CutError(view.AfterReason(f.Reason, errorcause.Line(f.Error)), 500)
 		}
 		lines = append(lines, fmt.Sprintf("%s attempt %d on %s, %s: %s", cli.JSONTime(f.At), f.Attempt, withWorker(f.Node, f.Worker), f.Reason, text))
 		if i > 0 || text == whole {

@@ -15,6 +15,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
+	"github.com/kelpiehq/kelpie/internal/rules/errorcause"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -107,7 +108,7 @@ func waitFor(ctx, limit context.Context, c *queue.Client, name, id string) waite
 		w.line += ", but its result was not kept: " + cli.OneLine(w.ResultNotKept)
 	case r.State != queue.Completed && len(r.Errors) > 0:
 		w.Error = r.Errors[0].Error
-		w.line += " " + cli.OneLine(cli.Shorten(queue.ErrorLine(w.Error), 300))
+		w.line += " " + cli.OneLine(cli.Shorten(errorcause.Line(w.Error), 300))
 	}
 	return w
 }

@@ -23,6 +23,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/cmdnode"
 	"github.com/kelpiehq/kelpie/internal/basics/devnode"
 	"github.com/kelpiehq/kelpie/internal/basics/logbridge"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/node/webhook"
 	"github.com/kelpiehq/kelpie/queue"
@@ -199,7 +200,7 @@ func (f *devFlags) serve(ctx context.Context, cmd *cobra.Command, s *devredis.St
 func keepFinishedJobs(ctx context.Context, n *node.Node) (stop func(), err error) {
 	c, err := n.Client()
 	if err == nil {
-		err = c.Store().SetDevRetention(context.WithoutCancel(ctx), devRetention)
+		err = store.Of(c).SetDevRetention(context.WithoutCancel(ctx), devRetention)
 	}
 	if err != nil {
 		return nil, err
@@ -210,7 +211,7 @@ func keepFinishedJobs(ctx context.Context, n *node.Node) (stop func(), err error
 			case <-ctx.Done():
 				return
 			case <-time.After(time.Second):
-				_ = c.Store().SetDevRetention(ctx, devRetention) // if Redis fails, the node logs that
+				_ = store.Of(c).SetDevRetention(ctx, devRetention) // if Redis fails, the node logs that
 			}
 		}
 	}), nil

@@ -19,6 +19,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/plan"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/secrets"
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -104,11 +105,11 @@ func printMissingLines(cmd *cobra.Command, c *queue.Client, _ []string) error {
 	if err != nil {
 		return err
 	}
-	nodes, err := c.Nodes(cmd.Context())
+	nodes, err := nodestore.Of(c).Nodes(cmd.Context())
 	if err != nil {
 		return err
 	}
-	served, missing := queue.ServedBy(nodes), map[string][]string{}
+	served, missing := nodestore.ServedBy(nodes), map[string][]string{}
 	for _, s := range all {
 		if host := cronqueue.Host(s.Job.Queue); host != "" && !served.Kind(s.Job.Queue, s.Job.Kind) {
 			missing[host] = append(missing[host], s.Job.Kind)

@@ -29,6 +29,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -131,7 +132,7 @@ func (f *machinesFlags) showStatus(cmd *cobra.Command) error {
 		return err
 	}
 	defer closeAll()
-	if !c.Store().Sentinel.IsUsed() {
+	if !store.Of(c).Sentinel.IsUsed() {
 		return cli.Errorf(cli.ExitConfig, `add --hosts vm1,vm2,vm3, or run this as root on one of them; "kelpie doctor" checks any other Redis`,
 			"the Redis at %s is not one of three machines", f.Address())
 	}
@@ -169,7 +170,7 @@ func unfinishedLines() (lines []string) {
 func inspectWithNodes(ctx context.Context, c *queue.Client) (*sentinel.Reserve, []overview.Node) {
 	const patience = 2 * time.Second
 	inspected := make(chan *sentinel.Reserve, 1)
-	go func() { inspected <- c.Store().Reserve(ctx) }()
+	go func() { inspected <- store.Of(c).Reserve(ctx) }()
 	limited, cancel := context.WithTimeout(sentinel.Unconfirmed(ctx), patience)
 	defer cancel()
 	nodes, err := overview.ReadNodes(limited, c)

@@ -10,7 +10,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
-	"github.com/kelpiehq/kelpie/queue"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 )
 
 func TestTheStatusHasARowForEachMachineAndEndsWithTheVerdict(t *testing.T) {
@@ -46,7 +46,7 @@ No further machine may fail now.`
 func TestAMachineMayFailOnlyWithNodesOnTwoHosts(t *testing.T) {
 	t.Parallel()
 	on := func(host string, state overview.NodeState) overview.Node {
-		return overview.Node{NodeInfo: queue.NodeInfo{Name: "node", Gossip: host + ":7946"}, State: state}
+		return overview.Node{NodeInfo: nodestore.NodeInfo{Name: "node", Gossip: host + ":7946"}, State: state}
 	}
 	const tooFew = "Nodes work on fewer than two hosts. No further machine may fail now."
 	for name, tt := range map[string]struct {
@@ -78,7 +78,7 @@ func TestTheCheckFailsForTheMachinesOwnNodes(t *testing.T) {
 	t.Parallel()
 	nodes := func(release string, pulled map[string][]string) (all []overview.Node) {
 		for _, host := range []string{"10.0.0.1", "10.0.0.2"} {
-			all = append(all, overview.Node{NodeInfo: queue.NodeInfo{Gossip: host + ":7946", Release: release, Pulled: pulled}, State: overview.Running})
+			all = append(all, overview.Node{NodeInfo: nodestore.NodeInfo{Gossip: host + ":7946", Release: release, Pulled: pulled}, State: overview.Running})
 		}
 		return all
 	}

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
-	"github.com/kelpiehq/kelpie/queue"
 )
 
 // Before an operator deploys a configuration file, "kelpie config check --connect" shows how the file would change
@@ -20,19 +20,19 @@ import (
 
 // inForce returns the nodes whose files would decide the app's schedules and limits, the newest file first. For a
 // named app, only the newest file counts. If the files name no app, the files of all live nodes count.
-func (p *preview) inForce() []queue.NodeInfo {
-	nodes := scheduler.NodesOf(p.self.App, append([]queue.NodeInfo{p.self}, p.others...))
+func (p *preview) inForce() []nodestore.NodeInfo {
+	nodes := scheduler.NodesOf(p.self.App, append([]nodestore.NodeInfo{p.self}, p.others...))
 	if scheduler.IsUnnamed(p.self.App) {
 		return nodes
 	}
 	return nodes[:1]
 }
 
-func (p *preview) isSelf(n queue.NodeInfo) bool { return n.Name == p.self.Name }
+func (p *preview) isSelf(n nodestore.NodeInfo) bool { return n.Name == p.self.Name }
 
 // bringsIn returns the warning that what, which the node by declares, would come into force. old describes what it
 // would replace, or is "".
-func (p *preview) bringsIn(what, old string, by queue.NodeInfo) string {
+func (p *preview) bringsIn(what, old string, by nodestore.NodeInfo) string {
 	text := p.subject + " would bring into force " + what
 	if old != "" {
 		text += " in place of " + old
@@ -77,7 +77,7 @@ type limitKey struct{ queue, setting string }
 type declared struct{ value, app string }
 
 // of returns the value that the node n declares for this limit, or "".
-func (l limitKey) of(n queue.NodeInfo) string { return n.Limits[l.queue][l.setting] }
+func (l limitKey) of(n nodestore.NodeInfo) string { return n.Limits[l.queue][l.setting] }
 
 // with describes the limit for a warning, as in "rate 50/s of queue mail".
 func (l limitKey) with(value string) string {

@@ -14,6 +14,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
 	"github.com/kelpiehq/kelpie/internal/ops/limits"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/node/webhook"
@@ -50,12 +51,12 @@ func (f *Flags) removals(ctx context.Context, name string) (warnings []string, e
 		return nil, err
 	}
 	defer closeAll()
-	nodes, err := c.Nodes(ctx)
+	nodes, err := nodestore.Of(c).Nodes(ctx)
 	if err != nil {
 		return nil, err
 	}
-	p := preview{store: c.Store(), subject: "this file", self: queue.NodeInfo{Name: name, App: f.Config.App, Revision: f.Config.Revision}}
-	replaced := func(n queue.NodeInfo) bool { return n.Name == name }
+	p := preview{store: store.Of(c), subject: "this file", self: nodestore.NodeInfo{Name: name, App: f.Config.App, Revision: f.Config.Revision}}
+	replaced := func(n nodestore.NodeInfo) bool { return n.Name == name }
 	if i := slices.IndexFunc(nodes, replaced); i >= 0 && p.self.App == "" {
 		p.self.App, p.subject = nodes[i].App, "a reload of this file"
 	}
@@ -80,7 +81,7 @@ func (f *Flags) removals(ctx context.Context, name string) (warnings []string, e
 
 // unservedSchedules returns a warning for each schedule in the file whose jobs no live node or worker would run,
 // not even this node with the new file. The name of the schedule's queue or kind may be misspelt.
-func (f *Flags) unservedSchedules(nodes []queue.NodeInfo, name string) (warnings []string) {
+func (f *Flags) unservedSchedules(nodes []nodestore.NodeInfo, name string) (warnings []string) {
 	settings := f.Config.Settings()
 	others := slices.Clone(nodes)
 	for i, n := range others {
@@ -88,7 +89,7 @@ func (f *Flags) unservedSchedules(nodes []queue.NodeInfo, name string) (warnings
 			others[i].Kinds = []string{webhook.Kind.Name()}
 		}
 	}
-	served := queue.ServedBy(others)
+	served := nodestore.ServedBy(others)
 	for _, s := range f.Config.Schedules {
 		q := cmp.Or(s.Job.Queue, queue.DefaultQueue)
 		isOwnQueue := settings.Workers != node.NoWorkers && slices.ContainsFunc(settings.Queues, func(own node.Queue) bool { return own.Name == q })
@@ -105,9 +106,9 @@ func (f *Flags) unservedSchedules(nodes []queue.NodeInfo, name string) (warnings
 // preview compares a configuration file with the stored schedules and limits of its app, and collects the warnings.
 type preview struct {
 	store    *store.Store
-	subject  string           // how each warning begins, such as "this file"
-	self     queue.NodeInfo   // the node as it would be with the checked file
-	others   []queue.NodeInfo // the other live nodes of its app, the newest first
+	subject  string               // how each warning begins, such as "this file"
+	self     nodestore.NodeInfo   // the node as it would be with the checked file
+	others   []nodestore.NodeInfo // the other live nodes of its app, the newest first
 	warnings []string
 	coming   []string // the warnings about what would come into force
 }
@@ -116,7 +117,7 @@ func (p *preview) owns(app string) bool { return scheduler.AppOf(app) == schedul
 
 // add warns that the file lacks something that is stored. The warning says whether it would be removed, or would
 // stay because another node declares it. declares reports whether a node does so.
-func (p *preview) add(what string, declares func(queue.NodeInfo) bool) {
+func (p *preview) add(what string, declares func(nodestore.NodeInfo) bool) {
 	text := p.subject + " would remove " + what
 	if i := slices.IndexFunc(p.others, declares); i >= 0 && (scheduler.IsUnnamed(p.self.App) || p.yieldsTo(p.others[i])) {
 		text = fmt.Sprintf("this file lacks %s, which stays while node %s declares it", what, p.others[i].Name)
@@ -125,11 +126,11 @@ func (p *preview) add(what string, declares func(queue.NodeInfo) bool) {
 }
 
 // yieldsTo reports whether the file of the node n counts as newer than the checked file, and therefore wins.
-func (p *preview) yieldsTo(n queue.NodeInfo) bool { return scheduler.NewestFirst(n, p.self) < 0 }
+func (p *preview) yieldsTo(n nodestore.NodeInfo) bool { return scheduler.NewestFirst(n, p.self) < 0 }
 
 // addChange warns that the file gives a stored schedule or limit a new value. The warning says whether the value
 // would take effect, or would lose against the newer file of another node.
-func (p *preview) addChange(what, value string, declares func(queue.NodeInfo) bool) {
+func (p *preview) addChange(what, value string, declares func(nodestore.NodeInfo) bool) {
 	i := slices.IndexFunc(p.others, declares)
 	if i < 0 {
 		if slices.ContainsFunc(p.inForce(), p.isSelf) {
@@ -164,13 +165,13 @@ func (p *preview) addSchedules(ctx context.Context, own []schedulestore.Schedule
 			if d.Cron != r.Cron {
 				value = fmt.Sprintf("one at %q", d.Cron)
 			}
-			p.addChange("schedule "+d.Name, value, func(n queue.NodeInfo) bool { return sets.Declares(n, d.Name) })
+			p.addChange("schedule "+d.Name, value, func(n nodestore.NodeInfo) bool { return sets.Declares(n, d.Name) })
 		}
 		delete(stored, d.Name)
 	}
 	for _, name := range slices.Sorted(maps.Keys(stored)) {
 		if r := stored[name]; p.owns(r.App) && !r.Paused && !replaced[name] {
-			p.add("schedule "+name, func(n queue.NodeInfo) bool { return sets.Declares(n, name) })
+			p.add("schedule "+name, func(n nodestore.NodeInfo) bool { return sets.Declares(n, name) })
 		}
 	}
 	p.coming = append(p.coming, coming...)
@@ -198,7 +199,7 @@ func (p *preview) addLimits(ctx context.Context) error {
 	for _, d := range found {
 		for _, s := range store.Settings {
 			l := limitKey{d.Queue, s.Name}
-			declares := func(n queue.NodeInfo) bool { return l.of(n) != "" }
+			declares := func(n nodestore.NodeInfo) bool { return l.of(n) != "" }
 			if !p.owns(stored[l].app) {
 				continue
 			}

@@ -16,6 +16,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/config"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/outboxcmd"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/gossipconf"
 	"github.com/kelpiehq/kelpie/internal/ops/nodecontrol"
 	notices "github.com/kelpiehq/kelpie/internal/ops/notifier"
@@ -151,7 +152,7 @@ func ParseWorkers(s string) (int, error) {
 func ParseQueue(s string) (node.Queue, error) {
 	name, text, weighted := strings.Cut(s, "=")
 	q := node.Queue{Name: name, Weight: 1}
-	if err := queue.CheckName("queue", name); err != nil {
+	if err := jobdata.CheckName("queue", name); err != nil {
 		return q, fmt.Errorf("queue %q %w", cli.Clip(name), cli.Rule(err))
 	}
 	if !weighted {
@@ -225,7 +226,7 @@ type limit struct {
 func parseLimit(what string) func(string) (limit, error) {
 	return func(s string) (limit, error) {
 		name, text, _ := strings.Cut(s, "=")
-		if err := queue.CheckName(what, name); err != nil {
+		if err := jobdata.CheckName(what, name); err != nil {
 			return limit{}, fmt.Errorf("%s %q %w", what, cli.Clip(name), cli.Rule(err))
 		}
 		n, err := strconv.Atoi(text)
@@ -247,7 +248,7 @@ func parseBreaker(s string) (breakerSetting, error) {
 	if !hasMode {
 		return breakerSetting{}, errors.New("must be a kind and half, all or off, such as charge=all, or *=off for all kinds")
 	}
-	if err := queue.CheckName("kind", kind); err != nil && kind != "*" {
+	if err := jobdata.CheckName("kind", kind); err != nil && kind != "*" {
 		return breakerSetting{}, fmt.Errorf("kind %q %w", cli.Clip(kind), cli.Rule(err))
 	}
 	mode := node.BreakerMode(text)

@@ -27,6 +27,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/outboxcmd"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/tokencmd"
 	"github.com/kelpiehq/kelpie/internal/basics/access"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -122,7 +123,7 @@ func queueNames(ctx context.Context, c *queue.Client) ([]string, error) { return
 
 // kindNames returns the kinds for which live nodes have handlers.
 func kindNames(ctx context.Context, c *queue.Client) ([]string, error) {
-	infos, err := c.Nodes(ctx)
+	infos, err := nodestore.Of(c).Nodes(ctx)
 	var kinds []string
 	for _, n := range infos {
 		kinds = append(kinds, n.Kinds...)
@@ -131,8 +132,8 @@ func kindNames(ctx context.Context, c *queue.Client) ([]string, error) {
 }
 
 func nodeNames(ctx context.Context, c *queue.Client) ([]string, error) {
-	infos, err := c.Nodes(ctx)
-	return cli.Map(infos, func(n queue.NodeInfo) string { return n.Name }), err
+	infos, err := nodestore.Of(c).Nodes(ctx)
+	return cli.Map(infos, func(n nodestore.NodeInfo) string { return n.Name }), err
 }
 
 func scheduleNames(ctx context.Context, c *queue.Client) ([]string, error) {

@@ -169,7 +169,7 @@ func (h *host) await(id string, state queue.State) queue.Record {
 }
 
 func (h *host) output(id string) string {
-	return must(h.jobs.Store().ReadOutput(h.Context(), cronqueue.Of(h.name), id, store.OutputQuery{})).Displayed()
+	return must(store.Of(h.jobs).ReadOutput(h.Context(), cronqueue.Of(h.name), id, store.OutputQuery{})).Displayed()
 }
 
 func (h *host) awaitOutput(id, want string) {

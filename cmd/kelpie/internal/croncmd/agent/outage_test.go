@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
@@ -84,12 +85,12 @@ func (r *replay) tick(minute int) time.Time { return r.hour.Add(time.Duration(mi
 
 // fire does what the sweeper does for a tick, and returns the id of the job.
 func (r *replay) fire(name string, minute int) string {
-	record := must(schedulestore.Of(r.jobs.Store()).Schedule(r.Context(), name+".web1"))
+	record := must(schedulestore.Of(r.jobs).Schedule(r.Context(), name+".web1"))
 	id := fmt.Sprint(name, "-", minute, "-", rand.Uint32())
 	tick := schedulestore.Tick{ScheduleDefinition: record.ScheduleDefinition, After: r.fired[name], At: r.tick(minute).UnixMilli(), JobID: id, Anyway: true}
 	testkit.Eventually(r, "the tick has fired", func() bool { // the node's own sweeper may write its epoch in between
-		epoch, _ := r.jobs.Store().Redis.HGet(r.Context(), r.jobs.Store().Keys.Of(record.Queue, "meta"), "epoch").Int64()
-		results, err := schedulestore.Of(r.jobs.Store()).Fire(r.Context(), record.Queue, max(epoch, 1), []schedulestore.Tick{tick})
+		epoch, _ := store.Of(r.jobs).Redis.HGet(r.Context(), store.Of(r.jobs).Keys.Of(record.Queue, "meta"), "epoch").Int64()
+		results, err := schedulestore.Of(r.jobs).Fire(r.Context(), record.Queue, max(epoch, 1), []schedulestore.Tick{tick})
 		if err == nil {
 			r.fired[name] = results[0].Last
 		}
@@ -100,7 +101,7 @@ func (r *replay) fire(name string, minute int) string {
 
 // forget makes Redis lose the history of the schedules, as a restore does.
 func (r *replay) forget() {
-	testkit.Check(r, r.jobs.Store().Redis.Del(r.Context(), r.jobs.Store().Keys.Of(cronqueue.Of("web1"), "fired")).Err())
+	testkit.Check(r, store.Of(r.jobs).Redis.Del(r.Context(), store.Of(r.jobs).Keys.Of(cronqueue.Of("web1"), "fired")).Err())
 	clear(r.fired)
 }
 
@@ -152,7 +153,7 @@ func TestLinesStartInAnOutageAndAreReportedAfterwards(t *testing.T) {
 		t.Errorf("the runs are %+v", r.runs("a"))
 	}
 	r.awaitMinutes("a", 1, 2, 3, 4)
-	r.await(must(r.jobs.Store().RunSchedule(t.Context(), "a.web1", r.tick(4), nil)), queue.Completed)
+	r.await(must(store.Of(r.jobs).RunSchedule(t.Context(), "a.web1", r.tick(4), nil)), queue.Completed)
 	r.awaitMinutes("a", 1, 2, 3, 4, 4)
 }
 

@@ -11,6 +11,8 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/croncmd/unit"
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -71,7 +73,7 @@ func TestAJobChoosesOnlyWhichLineRunsAndWhen(t *testing.T) {
 	}
 	ofOther.Name = "a.web1"
 	testkit.Check(t, h.jobs.SetSchedule(t.Context(), ofOther))
-	h.await(must(h.jobs.Store().RunSchedule(t.Context(), "a.web1", time.Unix(365*86400, 0), nil)), queue.Completed)
+	h.await(must(store.Of(h.jobs).RunSchedule(t.Context(), "a.web1", time.Unix(365*86400, 0), nil)), queue.Completed)
 	seen := h.read("seen")
 	if strings.Contains(seen, "forged") || strings.Contains(seen, h.tokens["web1"]) || !strings.HasSuffix(seen, "\nown input\n") ||
 		!strings.Contains(seen, "KELPIE_JOB_DUE_AT=1971-01-01T00:00:00Z\n") {
@@ -128,9 +130,9 @@ func TestARunOutlivesItsNodeAndDelaysNoDrain(t *testing.T) {
 	h.write("tabs/a", h.line("name=a", "echo begin | tee -a runs; "+untilGo+"; echo end"))
 	id := h.start().run("a.web1")
 	h.awaitOutput(id, "begin\n")
-	first := func() queue.NodeInfo { return must(h.jobs.Nodes(t.Context()))[0] }
+	first := func() nodestore.NodeInfo { return must(nodestore.Of(h.jobs).Nodes(t.Context()))[0] }
 	testkit.Eventually(t, "the node counts the run", func() bool { return first().Active == 1 })
-	testkit.Check(t, h.jobs.DrainNodes(t.Context(), first().Session))
+	testkit.Check(t, nodestore.Of(h.jobs).DrainNodes(t.Context(), first().Session))
 	testkit.Eventually(t, "the node is drained", func() bool { return first().Draining && first().Active == 0 })
 	testkit.Check(t, h.stopNode())
 	h.write("go", "")

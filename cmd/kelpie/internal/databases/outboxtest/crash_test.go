@@ -18,6 +18,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/fault/proxy"
 	"github.com/kelpiehq/kelpie/chaos/process"
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/internal/testkit/testdb"
 	"github.com/kelpiehq/kelpie/node"
@@ -64,8 +65,8 @@ func (f *fixture) startWorker(redisURL string, handle func(int)) {
 
 func (f *fixture) awaitNode(name string) {
 	f.await("the node "+name+" runs", func() bool {
-		nodes, _ := f.client.Nodes(f.ctx)
-		return slices.ContainsFunc(nodes, func(n queue.NodeInfo) bool { return n.Name == name })
+		nodes, _ := nodestore.Of(f.client).Nodes(f.ctx)
+		return slices.ContainsFunc(nodes, func(n nodestore.NodeInfo) bool { return n.Name == name })
 	})
 }
 

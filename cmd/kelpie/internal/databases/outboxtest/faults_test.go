@@ -18,6 +18,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/redisserver"
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/kelpiehq/kelpie/queue/outbox"
@@ -26,7 +27,7 @@ import (
 var impatient = queue.Options{Patience: time.Millisecond}
 
 func aFailingQueueBlocksNoOther(f *fixture) {
-	key := f.client.Store().Key("broken", "jobs")
+	key := store.Of(f.client).Key("broken", "jobs")
 	f.ok(f.redis().Set(f.ctx, key, "of another program", 0).Err())
 	f.insertMany("ping", "broken")
 	f.commit(job("good"))
@@ -81,7 +82,7 @@ func rowsWaitWhileRedisIsFull(f *fixture) {
 func rowsWaitWhileTheirQueueIsFull(f *fixture) {
 	ids := f.commit(job("", queue.JobOptions{Unique: "a"}))
 	f.flush()
-	f.ok(f.client.LimitCapacity(f.ctx, queue.DefaultQueue, 2))
+	f.ok(f.client.SetLimits(f.ctx, queue.DefaultQueue, queue.Limits{Capacity: new(2)}))
 	ids = append(ids, f.commit(job(""), job(""), job(""))...)
 	f.commit(job("newer", queue.JobOptions{Unique: "a", OnDuplicate: queue.DuplicateReplace})) // it needs no room, but must not overtake
 	if err := f.try(); !errors.Is(err, queue.ErrQueueFull) {
@@ -99,7 +100,7 @@ func rowsWaitWhileTheirQueueIsFull(f *fixture) {
 	stop()
 	f.ok(<-ran)
 
-	f.ok(f.client.LimitCapacity(f.ctx, queue.DefaultQueue, 4))
+	f.ok(f.client.SetLimits(f.ctx, queue.DefaultQueue, queue.Limits{Capacity: new(4)}))
 	f.flush()
 	f.equal("the waiting jobs", fmt.Sprint(f.waiting(queue.DefaultQueue)), fmt.Sprint(ids))
 	f.equal("the payload", string(f.record(ids[0]).Payload), "newer")
@@ -208,7 +209,7 @@ func receiptsAreShortenedAndDeleted(f *fixture) {
 	f.flush()
 	f.equal("receipts after a pass", f.redis().ZRange(f.ctx, key, 0, -1).Val(), ids)
 	expire(ids[0])
-	must(sweepstore.Of(f.client.Store()).Trim(f.ctx, queue.DefaultQueue, 1, sweepstore.TrimCursor{}))
+	must(sweepstore.Of(f.client).Trim(f.ctx, queue.DefaultQueue, 1, sweepstore.TrimCursor{}))
 	f.equal("receipts after a trim", f.redis().ZRange(f.ctx, key, 0, -1).Val(), ids[1:])
 }
 
@@ -240,7 +241,7 @@ func TestAMasterThatHangsBlocksNoQueueOfAnother(t *testing.T) {
 	f := newFixture(t, &server{name: "sqlite"})
 	f.use(f.connect(cluster.URL(), queue.Options{}))
 	masterOf := func(name string) *redisserver.Server {
-		return must(cluster.MasterOf(f.ctx, f.client.Store().Key(name, "jobs")))
+		return must(cluster.MasterOf(f.ctx, store.Of(f.client).Key(name, "jobs")))
 	}
 	var requests []queue.Request
 	var hanging, working string

@@ -231,10 +231,10 @@ func (f *fixture) record(id string) queue.Record {
 	return r
 }
 
-func (f *fixture) redis() store.Conn { return f.client.Store().Redis }
+func (f *fixture) redis() store.Conn { return store.Of(f.client).Redis }
 
 // key returns a key of the default queue.
-func (f *fixture) key(what string) string { return f.client.Store().Key(queue.DefaultQueue, what) }
+func (f *fixture) key(what string) string { return store.Of(f.client).Key(queue.DefaultQueue, what) }
 
 // steps is a driver that passes the statements of a relay on to a real database, and lets a test
 // act between them.

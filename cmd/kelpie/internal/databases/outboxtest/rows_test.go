@@ -15,6 +15,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/kelpiehq/kelpie/queue/outbox"
 	"github.com/kelpiehq/kelpie/queue/queuetest"
@@ -158,7 +159,7 @@ func optionsPayloadAndTraceArriveWhole(f *fixture) {
 // body returns the queue of a job and what Redis stores for it, without the time of the enqueue.
 func body(ctx context.Context, c *queue.Client, id string) string {
 	name := must(c.Find(ctx, id)).Queue
-	text := must(c.Store().Redis.HGet(ctx, c.Store().Key(name, "jobs"), id).Result())
+	text := must(store.Of(c).Redis.HGet(ctx, store.Of(c).Key(name, "jobs"), id).Result())
 	h, _, err := jobdata.ParseBody([]byte(text))
 	check(err)
 	return name + " " + strings.NewReplacer(fmt.Sprint(h.Enqueued), "NOW", fmt.Sprint(h.Enqueued+90_000), "NOW+90s").Replace(text)

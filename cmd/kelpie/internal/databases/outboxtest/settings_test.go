@@ -11,6 +11,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/databases"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/outboxcmd"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/kelpiehq/kelpie/queue/outbox"
 )
@@ -166,7 +167,7 @@ func aRelayWithoutANodeReportsToTheOverview(f *fixture) {
 	f.insert(`{"timeout":30}`)
 	f.failsWith(queue.ErrBadInput)
 	f.background(f.relay.Run)
-	redistest.Eventually(f, "the relay has stored its report", func() bool { return len(must(f.client.Store().OutboxReports(f.ctx))) == 1 })
+	redistest.Eventually(f, "the relay has stored its report", func() bool { return len(must(store.Of(f.client).OutboxReports(f.ctx))) == 1 })
 	s, err := overview.Read(f.ctx, f.client, time.Minute)
 	f.ok(err)
 	f.fails(fmt.Errorf("%+v", s.Problems), "Outbox "+f.table.Name+" has 1 bad row.")
@@ -174,7 +175,7 @@ func aRelayWithoutANodeReportsToTheOverview(f *fixture) {
 
 func atAndExpiresMakeADeadline(f *fixture) {
 	s, work := f.inMemory()
-	now := must(f.client.Store().Now(f.ctx))
+	now := must(store.Of(f.client).Now(f.ctx))
 	f.commit(must(count.Request(1, queue.JobOptions{At: now, Expires: 5 * time.Minute})), must(count.Request(2, queue.JobOptions{Expires: 5 * time.Minute})))
 	s.Advance(3 * time.Hour)
 	f.flush()

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/history"
 	"github.com/kelpiehq/kelpie/chaos/process"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -97,7 +98,7 @@ func (h *cluster) has(name string) bool {
 
 // together reports whether all nodes are registered, know each other by gossip, and one
 // of them is the sweeper.
-func (h *cluster) together(nodes []queue.NodeInfo) bool {
+func (h *cluster) together(nodes []nodestore.NodeInfo) bool {
 	found, sweeps := 0, false
 	for _, n := range nodes {
 		if !h.has(n.Name) {
@@ -117,7 +118,7 @@ func (h *cluster) waitForAll(ctx context.Context, jobs *queue.Client) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, 15*time.Second, fmt.Errorf("the nodes did not form a cluster within 15 s"))
 	defer cancel()
 	return await(ctx, func() (bool, error) {
-		nodes, err := jobs.Nodes(ctx)
+		nodes, err := nodestore.Of(jobs).Nodes(ctx)
 		return err == nil && h.together(nodes), err
 	})
 }
@@ -141,15 +142,15 @@ func await(ctx context.Context, done func() (bool, error)) error {
 // clusterState is what Redis says about nodes and jobs at one moment.
 type clusterState struct {
 	at    time.Time
-	nodes []queue.NodeInfo
+	nodes []nodestore.NodeInfo
 	queue queue.QueueInfo
 }
 
 // sweeper returns the node that holds the lock.
-func (l clusterState) sweeper() (queue.NodeInfo, bool) {
-	i := slices.IndexFunc(l.nodes, func(n queue.NodeInfo) bool { return n.Sweeper })
+func (l clusterState) sweeper() (nodestore.NodeInfo, bool) {
+	i := slices.IndexFunc(l.nodes, func(n nodestore.NodeInfo) bool { return n.Sweeper })
 	if i < 0 {
-		return queue.NodeInfo{}, false
+		return nodestore.NodeInfo{}, false
 	}
 	return l.nodes[i], true
 }
@@ -163,7 +164,7 @@ type observer struct {
 
 	mu            sync.Mutex
 	last          clusterState
-	sweeper       queue.NodeInfo       // the last sweeper that was seen
+	sweeper       nodestore.NodeInfo   // the last sweeper that was seen
 	changes       int                  // how often the sweeper changed after the first election
 	killedSweeper string               // the session of a killed sweeper that has no successor yet
 	successors    map[string]time.Time // by the session of a killed sweeper: when its successor had caught up
@@ -174,7 +175,7 @@ const readEvery = 40 * time.Millisecond
 // run reads until ctx ends.
 func (w *observer) run(ctx context.Context) {
 	for history.Sleep(ctx, readEvery) == nil {
-		nodes, err := w.jobs.Nodes(ctx)
+		nodes, err := nodestore.Of(w.jobs).Nodes(ctx)
 		if err != nil {
 			continue
 		}

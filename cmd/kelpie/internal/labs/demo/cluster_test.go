@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/process"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -12,7 +13,7 @@ import (
 func seen(at time.Duration, session string, epoch int64, nextDue time.Duration) clusterState {
 	l := clusterState{at: after(at), queue: queue.QueueInfo{NextDue: nextDue}}
 	if session != "" {
-		l.nodes = []queue.NodeInfo{{Name: "other", Session: "other-1"}, {Name: session, Session: session, Sweeper: true, Epoch: epoch}}
+		l.nodes = []nodestore.NodeInfo{{Name: "other", Session: "other-1"}, {Name: session, Session: session, Sweeper: true, Epoch: epoch}}
 	}
 	return l
 }
@@ -55,19 +56,19 @@ func TestTheClusterIsTogetherWhenAllSeeAll(t *testing.T) {
 	t.Parallel()
 	h := &cluster{nodes: map[string]*process.Child{"a": nil, "b": nil}}
 	h.nodes["a"], h.nodes["b"] = &process.Child{}, &process.Child{}
-	node := func(name string, members int, sweeps bool) queue.NodeInfo {
-		return queue.NodeInfo{Name: name, Session: name + "-1", Members: make([]string, members), Sweeper: sweeps}
+	node := func(name string, members int, sweeps bool) nodestore.NodeInfo {
+		return nodestore.NodeInfo{Name: name, Session: name + "-1", Members: make([]string, members), Sweeper: sweeps}
 	}
 	for name, tt := range map[string]struct {
-		nodes []queue.NodeInfo
+		nodes []nodestore.NodeInfo
 		want  bool
 	}{
-		"all there":                       {[]queue.NodeInfo{node("a", 2, true), node("b", 2, false)}, true},
-		"one is missing":                  {[]queue.NodeInfo{node("a", 2, true)}, false},
-		"one does not see the other":      {[]queue.NodeInfo{node("a", 2, true), node("b", 1, false)}, false},
-		"nobody sweeps":                   {[]queue.NodeInfo{node("a", 2, false), node("b", 2, false)}, false},
-		"a dead one that sweeps is none":  {[]queue.NodeInfo{node("a", 2, false), node("b", 2, false), node("c", 3, true)}, false},
-		"a dead one besides does no harm": {[]queue.NodeInfo{node("a", 2, true), node("b", 2, false), node("c", 0, false)}, true},
+		"all there":                       {[]nodestore.NodeInfo{node("a", 2, true), node("b", 2, false)}, true},
+		"one is missing":                  {[]nodestore.NodeInfo{node("a", 2, true)}, false},
+		"one does not see the other":      {[]nodestore.NodeInfo{node("a", 2, true), node("b", 1, false)}, false},
+		"nobody sweeps":                   {[]nodestore.NodeInfo{node("a", 2, false), node("b", 2, false)}, false},
+		"a dead one that sweeps is none":  {[]nodestore.NodeInfo{node("a", 2, false), node("b", 2, false), node("c", 3, true)}, false},
+		"a dead one besides does no harm": {[]nodestore.NodeInfo{node("a", 2, true), node("b", 2, false), node("c", 0, false)}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if got := h.together(tt.nodes); got != tt.want {

@@ -14,6 +14,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/process"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/labs/devredis"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -160,7 +161,7 @@ func (d *demo) runToEnd(ctx context.Context) error {
 	if err := d.cluster.waitForAll(ctx, d.jobs); err != nil {
 		return err
 	}
-	nodes, err := d.jobs.Nodes(ctx)
+	nodes, err := nodestore.Of(d.jobs).Nodes(ctx)
 	if err != nil {
 		return err
 	}

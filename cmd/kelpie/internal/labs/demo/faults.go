@@ -10,6 +10,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/history"
 	"github.com/kelpiehq/kelpie/internal/lab/ledger"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -37,7 +38,7 @@ func (d *demo) injectFaults(ctx context.Context) error {
 	if err := history.Sleep(ctx, 3*time.Second+rand.N(4*time.Second)); err != nil {
 		return err
 	}
-	if err := d.killNode(ctx, func(queue.NodeInfo) bool { return true }); err != nil {
+	if err := d.killNode(ctx, func(nodestore.NodeInfo) bool { return true }); err != nil {
 		return err
 	}
 	// A job that is interrupted by a second crash must wait before it runs again. So let the jobs of the first kill
@@ -49,11 +50,11 @@ func (d *demo) injectFaults(ctx context.Context) error {
 	if err := history.Sleep(ctx, 2*time.Second+rand.N(3*time.Second)); err != nil {
 		return err
 	}
-	return d.killNode(ctx, func(n queue.NodeInfo) bool { return n.Sweeper })
+	return d.killNode(ctx, func(n nodestore.NodeInfo) bool { return n.Sweeper })
 }
 
 // killNode kills the busiest eligible node, waits for the recovery and starts a replacement.
-func (d *demo) killNode(ctx context.Context, eligible func(queue.NodeInfo) bool) error {
+func (d *demo) killNode(ctx context.Context, eligible func(nodestore.NodeInfo) bool) error {
 	victim, err := d.busiest(ctx, eligible)
 	if err != nil {
 		return err
@@ -83,7 +84,7 @@ func role(sweeper bool) string {
 const minHeld = 2
 
 // busiest waits until an eligible node holds minHeld jobs, and returns the one with the most.
-func (d *demo) busiest(ctx context.Context, eligible func(queue.NodeInfo) bool) (victim queue.NodeInfo, err error) {
+func (d *demo) busiest(ctx context.Context, eligible func(nodestore.NodeInfo) bool) (victim nodestore.NodeInfo, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, 10*time.Second, errors.New("no node to kill held a job for 10 s"))
 	defer cancel()
 	err = await(ctx, func() (bool, error) {
@@ -91,7 +92,7 @@ func (d *demo) busiest(ctx context.Context, eligible func(queue.NodeInfo) bool) 
 		if err != nil {
 			return false, err
 		}
-		nodes, err := d.jobs.Nodes(ctx)
+		nodes, err := nodestore.Of(d.jobs).Nodes(ctx)
 		for _, n := range nodes {
 			held := len(active[n.Session])
 			if eligible(n) && d.cluster.has(n.Name) && held >= minHeld && held > len(active[victim.Session]) {
@@ -118,7 +119,7 @@ func (d *demo) activeJobs(ctx context.Context) (map[string][]string, error) {
 // held returns the ids of the jobs that a killed session holds. It first sends an unrelated command, because by the
 // time of that reply Redis has executed everything that the killed process had sent.
 func (d *demo) held(ctx context.Context, session string) ([]string, error) {
-	if _, err := d.jobs.Nodes(ctx); err != nil {
+	if _, err := nodestore.Of(d.jobs).Nodes(ctx); err != nil {
 		return nil, err
 	}
 	active, err := d.activeJobs(ctx)

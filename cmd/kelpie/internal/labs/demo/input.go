@@ -13,7 +13,7 @@ import (
 	"strings"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
-	"github.com/kelpiehq/kelpie/queue"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
 // With --input, users run the demo with their own webhook payloads, to see that these arrive byte for byte. Without
@@ -111,7 +111,7 @@ func parseMessage(line []byte) (message, error) {
 	switch {
 	case in.Event == nil:
 		return message{}, errors.New(`"event" is missing`)
-	case len(*in.Event) > maxEvent || queue.CheckID(*in.Event) != nil:
+	case len(*in.Event) > maxEvent || jobdata.CheckID(*in.Event) != nil:
 		return message{}, fmt.Errorf("event %.100q: must be 1 to %d printable ASCII characters without space", *in.Event, maxEvent)
 	case in.Payload == nil:
 		return message{}, errors.New(`"payload" is missing`)

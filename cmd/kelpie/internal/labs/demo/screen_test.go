@@ -11,6 +11,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -19,8 +20,8 @@ var update = flag.Bool("update", false, "write the golden files anew")
 
 // busyScene is a moment after the first kill.
 func busyScene() snapshot {
-	node := func(name string, active int, sweeps bool) queue.NodeInfo {
-		return queue.NodeInfo{
+	node := func(name string, active int, sweeps bool) nodestore.NodeInfo {
+		return nodestore.NodeInfo{
 			Name: name, Session: name + "-er4zzj3k24", Active: active, Sweeper: sweeps, Epoch: 1796030902598956,
 			HeartbeatAge: 240 * time.Millisecond, Members: []string{"moss-h6uv2pdfod", "bess-1aaaaaaaaa", "fly-2bbbbbbbbb"},
 		}
@@ -28,7 +29,7 @@ func busyScene() snapshot {
 	s := snapshot{
 		elapsed: 17 * time.Second, store: "redis-server 7.0.15", changes: 1, gone: []string{"fly"}, accepted: 412,
 		state: clusterState{
-			nodes: []queue.NodeInfo{node("bess", 4, true), node("fly", 3, false), node("moss", 5, false)},
+			nodes: []nodestore.NodeInfo{node("bess", 4, true), node("fly", 3, false), node("moss", 5, false)},
 			queue: queue.QueueInfo{Waiting: 1, Delayed: 131, Active: 12, Dead: 8},
 		},
 		tally: tally{taken: 260, refused: 8, done: 268, faults: 61},

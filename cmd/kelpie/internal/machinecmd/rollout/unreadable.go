@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// Unreadable is a kind with jobs that a node cannot run. queue.UnreadableJobsInfo explains the fields.
+// Unreadable is a kind with jobs that a node cannot run. nodestore.UnreadableJobsInfo explains the fields.
 type Unreadable struct {
 	Queue        string `json:"queue"`
 	Kind         string `json:"kind"`

@@ -1,4 +1,4 @@
-package queue
+package redisurl
 
 import (
 	"context"
@@ -16,6 +16,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/internal/basics/netio"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -124,12 +125,12 @@ func (c *plainConn) Read(p []byte) (int, error) {
 	text := string(p[:min(n, 200)])
 	switch {
 	case strings.HasPrefix(text, alert):
-		return 0, ErrWantsTLS
+		return 0, jobdata.ErrWantsTLS
 	case n > 0:
 		c.answered.Store(true)
 		c.saveRejection(text)
 	case store.ConnectionLost(err):
-		err = fmt.Errorf("%w: %w", ErrWantsTLS, err)
+		err = fmt.Errorf("%w: %w", jobdata.ErrWantsTLS, err)
 	}
 	return n, err
 }

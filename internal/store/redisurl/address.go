@@ -1,4 +1,4 @@
-package queue
+package redisurl
 
 import (
 	"context"
@@ -34,7 +34,7 @@ func (e *URLError) Error() string {
 }
 
 // Unwrap returns ErrBadInput.
-func (e *URLError) Unwrap() error { return ErrBadInput }
+func (e *URLError) Unwrap() error { return jobdata.ErrBadInput }
 
 func badURL(address, why string) error { return &URLError{redact(address), why} }
 
@@ -302,7 +302,8 @@ func parseSentinel(address string) (*failover, error) {
 	if len(values) > 0 {
 		server += "?" + values.Encode()
 	}
-	if f.server, f.id, err = serverOptions(server); err != nil {
+	f.server, f.id, err = serverOptions(server)
+	if err != nil {
 		return nil, badURL(address, wrongPart(server, err))
 	}
 	if f.server.TLSConfig != nil {

@@ -1,6 +1,8 @@
-package queue
+package nodestore
 
-import "time"
+import (
+	"time"
+)
 
 // BreakerInfo describes the circuit breaker of a node or pull worker that has failed at least 10 attempts of one
 // kind in a row. A timeout or a crash counts as 5 failures. A pull worker is a program that gets its jobs from a

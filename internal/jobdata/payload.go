@@ -1,4 +1,4 @@
-package queue
+package jobdata
 
 import (
 	"bytes"
@@ -8,6 +8,14 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/basics/plaintext"
 )
+
+func DecodePayload[In any](payload []byte, in *In) error {
+	if raw, ok := any(in).(*[]byte); ok {
+		*raw = payload
+		return nil
+	}
+	return unmarshalIntact(plaintext.Decode(payload), in) // some editors write a byte-order mark, which is not JSON
+}
 
 // unmarshalIntact is json.Unmarshal, but fails if a string would be altered. JSON in an encoding such as
 // Windows-1252 can reach a job as raw bytes, and json.Unmarshal silently turns the "ü" of "Müller" into U+FFFD.

@@ -1,4 +1,4 @@
-package queue
+package redisurl
 
 import (
 	"context"
@@ -14,14 +14,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
 )
 
-// Open is like [Connect], but also accepts the address of a Redis Cluster:
-//
-//	redis+cluster://[user:password@]host:port[,host:port...]
-//	rediss+cluster://...
-//
-// One listed server that answers is enough to discover the others. The address takes the same parameters as for
-// Connect, and the changes that tune makes apply to the connection pool of each master. The client for a cluster
-// runs commands, pipelines and transactions. It supports neither WATCH nor a SCAN over all masters.
+// Open is like Connect, but also accepts the address of a Redis Cluster.
 func Open(address string, tune ...func(*redis.Options)) (redis.UniversalClient, error) {
 	if !isCluster(address) {
 		rdb, err := Connect(address, tune...)

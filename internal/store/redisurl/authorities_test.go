@@ -1,10 +1,12 @@
-package queue
+package redisurl
 
 import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/base64"
 	"errors"
+	"io"
+	"net"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -15,7 +17,9 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/basics/certs"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/testkit"
+	"github.com/kelpiehq/kelpie/internal/testkit/patient"
 )
 
 func TestCATakesCertificatesOrAFile(t *testing.T) {
@@ -56,7 +60,7 @@ func TestErrorsDoNotQuoteTheCertificatesInCA(t *testing.T) {
 		"redis://u:p@h?ca=" + word:                      "for rediss:// addresses only",
 	} {
 		_, err := Connect(address)
-		if !errors.Is(err, ErrBadInput) || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), word[100:120]) {
+		if !errors.Is(err, jobdata.ErrBadInput) || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), word[100:120]) {
 			t.Errorf("%.40s: %v, want %q", address, err, want)
 		}
 	}
@@ -105,7 +109,8 @@ func TestARenewedFileOfAuthoritiesIsReadAgain(t *testing.T) {
 	ours, old := testkit.Must(certs.NewAuthority("ours")), testkit.Must(certs.NewAuthority("old"))
 	pem := []byte(testkit.Must(certs.Issue(ours, "127.0.0.1")))
 	l := testkit.Must(tls.Listen("tcp", "127.0.0.1:0", &tls.Config{Certificates: []tls.Certificate{testkit.Must(tls.X509KeyPair(pem, pem))}}))
-	addr := newFront(t, l, redistest.Shared(t).Addr()).Addr().String()
+	addr := l.Addr().String()
+	forward(t, l, redistest.Shared(t).Addr())
 	for name, connect := range map[string]func(query string) *redis.Client{
 		"one server": func(query string) *redis.Client { return testkit.Must(Connect("rediss://" + addr + query)) },
 		"a server of a cluster": func(query string) *redis.Client {
@@ -129,4 +134,21 @@ func TestARenewedFileOfAuthoritiesIsReadAgain(t *testing.T) {
 		testkit.Check(t, testkit.Must(rdb.Options().Dialer(t.Context(), "tcp", addr)).Close())
 		testkit.Check(t, rdb.Close())
 	}
+}
+
+// forward passes each connection of l on to the server at target, until the test ends.
+func forward(t *testing.T, l net.Listener, target string) {
+	patient.MarkDuring(t, l.Addr().String())
+	t.Cleanup(func() { _ = l.Close() })
+	go func() {
+		for in, err := l.Accept(); err == nil; in, err = l.Accept() {
+			go func() {
+				defer in.Close()
+				if out, err := net.Dial("tcp", target); err == nil {
+					go func() { _, _ = io.Copy(out, in); _ = out.Close() }()
+					_, _ = io.Copy(in, out)
+				}
+			}()
+		}
+	}()
 }
