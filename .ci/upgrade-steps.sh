@@ -5,3 +5,6 @@
 #
 # shellcheck shell=sh
 upgrade_step "compare a Python task's outbox row" clients/python/tests/test_examples.py 's/"60000ms"\}/"60000ms","meta":{"kelpie.task":"orders.invoice"}}/'
+upgrade_step 'Replace these type names' docs/guides/long-jobs.md 's/ResumableJob/Job/'
+upgrade_step 'Replace these type names' examples/nestjs/src/mail/newsletter.ts 's/ResumableJob/Job/'
+upgrade_step 'Replace these type names' examples/nestjs/src/kelpie/handles.ts 's/ResumableHandler/Handler/'

@@ -6,7 +6,7 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { defineJob, Kelpie } from "@kelpiehq/client";
-import { type ResumableJob, Worker } from "@kelpiehq/client/worker";
+import { type Job, Worker } from "@kelpiehq/client/worker";
 import { skip, startNode } from "./dev-node.js";
 import { internal, SimulatedJob, timeout } from "./simulated-job.js";
 
@@ -20,7 +20,7 @@ test("a job moves as the shared cases say", async () => {
   for (const one of cases) assert.equal(moveOf({ ...defaults, ...one }), one.want, one.name);
 });
 
-type Part = (job: ResumableJob) => Promise<unknown>;
+type Part = (job: Job) => Promise<unknown>;
 
 class RandomHandler {
   /** How often the function of each once was called. */

@@ -6,12 +6,12 @@ import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { defineJob, EnqueueManyError, QueueFull, Snooze } from "@kelpiehq/client";
 import { TestKelpie } from "@kelpiehq/client/testing";
-import { type ResumableJob, Worker } from "@kelpiehq/client/worker";
+import { type Job, Worker } from "@kelpiehq/client/worker";
 import { z } from "zod";
 import { internal, SimulatedJob } from "./simulated-job.js";
 import { leased, Site } from "./site.js";
 
-type Handler = (job: ResumableJob) => Promise<unknown>;
+type Handler = (job: Job) => Promise<unknown>;
 
 const ignore = (): void => {};
 const never = (): Promise<never> => new Promise(ignore);

@@ -2,14 +2,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Discard, defineJob } from "@kelpiehq/client";
 import { type DrainOptions, TestKelpie } from "@kelpiehq/client/testing";
-import { type ResumableJob, Worker } from "@kelpiehq/client/worker";
+import { type Job, Worker } from "@kelpiehq/client/worker";
 
 const work = defineJob<unknown>("work", { keepResult: true });
 
-async function run(
-  handler: (job: ResumableJob, kelpie: TestKelpie) => unknown,
-  options: DrainOptions = { overlap: true },
-) {
+async function run(handler: (job: Job, kelpie: TestKelpie) => unknown, options: DrainOptions = { overlap: true }) {
   const kelpie = new TestKelpie();
   await kelpie.enqueue(work);
   const worker = new Worker(kelpie, { onError: () => {} }).handle(work, (_, job) => handler(job, kelpie));

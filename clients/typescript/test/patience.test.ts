@@ -4,12 +4,12 @@ import assert from "node:assert/strict";
 import { EventEmitter } from "node:events";
 import { test } from "node:test";
 import { defineJob } from "@kelpiehq/client";
-import type { ResumableJob } from "@kelpiehq/client/worker";
+import type { Job } from "@kelpiehq/client/worker";
 import { type Events, SimulatedJob } from "./simulated-job.js";
 import { leased, Site } from "./site.js";
 
 /** The function of the once pay waits for the listener of an emitter that the handler has started. */
-function pay(sim: SimulatedJob, job: ResumableJob, time: number, listener: () => Promise<unknown>): Promise<unknown> {
+function pay(sim: SimulatedJob, job: Job, time: number, listener: () => Promise<unknown>): Promise<unknown> {
   const emitter = new EventEmitter();
   void sim.sleep(time).then(() => emitter.emit("charged"));
   return job.once("pay", () => new Promise((done, fail) => emitter.on("charged", () => listener().then(done, fail))));
@@ -58,14 +58,14 @@ test("a wait that has lost its context ends the attempt before the timeout", asy
 
 test("a wait does not disturb a slow function beside it", async () => {
   const sim = new SimulatedJob();
-  const ask = (job: ResumableJob) => job.once("ask", () => sim.sleep(80).then(() => job.once("inner", () => 1)));
+  const ask = (job: Job) => job.once("ask", () => sim.sleep(80).then(() => job.once("inner", () => 1)));
   const end = await sim.attempt((job) => Promise.all([ask(job), job.waitFor("go", 1)]));
   assert.deepEqual([end, sim.saves.join(), sim.warnings], ["waits for go", "inner 80,ask 80", []]);
 });
 
 test("a run that gets no further than the last one gets no extra time", async () => {
   const sim = new SimulatedJob();
-  const handler = async (job: ResumableJob): Promise<void> => {
+  const handler = async (job: Job): Promise<void> => {
     await job.save("run", sim.saves.length);
     await pay(sim, job, 60, () => job.once("receipt", () => job.sleep("1h")));
   };

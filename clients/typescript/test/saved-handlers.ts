@@ -1,8 +1,8 @@
 // A handler that saved.test.ts runs in a thread.
 
-import type { ResumableJob } from "@kelpiehq/client/worker";
+import type { Job } from "@kelpiehq/client/worker";
 
-export default async function resume({ catches }: { catches: boolean }, job: ResumableJob): Promise<unknown> {
+export default async function resume({ catches }: { catches: boolean }, job: Job): Promise<unknown> {
   try {
     const fence = await job.once("fence", () => job.fence);
     const approval = await job.waitFor("approved", "1h");

@@ -5,11 +5,11 @@ import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { BadInput, defineJob, JobGone, type JobOptions, TooLarge } from "@kelpiehq/client";
 import { type DrainOptions, type RecordedJob, TestKelpie } from "@kelpiehq/client/testing";
-import { JobStopped, JobSuspended, type ResumableJob, Worker } from "@kelpiehq/client/worker";
+import { type Job, JobStopped, JobSuspended, Worker } from "@kelpiehq/client/worker";
 import { z } from "zod";
 import { leased, Site, type Started } from "./site.js";
 
-type Handler = (job: ResumableJob) => unknown;
+type Handler = (job: Job) => unknown;
 
 const anything = defineJob<unknown>("any", { keepResult: true });
 const inThread = new URL("saved-handlers.js", import.meta.url);

@@ -1,7 +1,7 @@
 // Runs the real code of an attempt with a clock that moves only while the handler waits.
 
 import { setImmediate as nextTurn } from "node:timers/promises";
-import type { ResumableJob } from "@kelpiehq/client/worker";
+import type { Job } from "@kelpiehq/client/worker";
 
 /** Loads a module that the package does not export. */
 export const internal = (path: string) => import(new URL(`../dist/${path}.js`, import.meta.url).href);
@@ -40,7 +40,7 @@ export class SimulatedJob {
     new Promise((fire) => this.#timers.push({ at: this.#now + time, fire }));
 
   /** Returns "completed", "released", "waits for NAME", "stopped", or the error. */
-  async attempt(handler: (job: ResumableJob) => unknown, events: Events = {}): Promise<string> {
+  async attempt(handler: (job: Job) => unknown, events: Events = {}): Promise<string> {
     const { stopAt = Infinity, drainAt = Infinity, grace = 25, isOldNode = false } = events;
     const leased = { id: "a", kind: "simulated", attempt: 1, max_attempts: 3 };
     const job = new Attempt(leased, this.#io({ stopAt, drainAt, grace, isOldNode }));

@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import type { TestContext } from "node:test";
 import { defineJob, Kelpie } from "@kelpiehq/client";
-import { type ResumableJob, Worker, type WorkerOptions } from "@kelpiehq/client/worker";
+import { type Job, Worker, type WorkerOptions } from "@kelpiehq/client/worker";
 import { type Exchange, Inbox, serve } from "./fake-node.js";
 
 export interface Entry {
@@ -11,7 +11,7 @@ export interface Entry {
 
 /** A handler that has started, and returns or throws when the test says so. */
 export interface Started {
-  job: ResumableJob;
+  job: Job;
   resolve(result?: unknown): void;
   reject(error: unknown): void;
 }

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Discard, defineJob, Snooze } from "@kelpiehq/client";
 import { TestKelpie } from "@kelpiehq/client/testing";
-import { type ManyHandler, type ResumableJob, Worker } from "@kelpiehq/client/worker";
+import { type Job, type ManyHandler, Worker } from "@kelpiehq/client/worker";
 
 const double = defineJob<number, number>("double", { keepResult: true });
 
@@ -83,7 +83,7 @@ for (const options of [{ twice: true }, { overlap: true }]) {
 
 test("saves and waits explain why they cannot work", quick, async () => {
   const { kelpie, worker, states } = await setUp(1, ([first]) => {
-    const job = first as unknown as ResumableJob;
+    const job = first as unknown as Job;
     const uses = [() => job.save("a", 1), () => job.load("a"), () => job.once("a", () => 1), () => job.waitFor("a", 1)];
     for (const use of uses) assert.throws(use, /handler of many jobs cannot use .* its call is shared/);
   });

@@ -2,11 +2,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Discard, defineJob } from "@kelpiehq/client";
 import { TestKelpie } from "@kelpiehq/client/testing";
-import { type ResumableHandler, Worker } from "@kelpiehq/client/worker";
+import { type Handler, Worker } from "@kelpiehq/client/worker";
 
 const work = defineJob<unknown>("work", { keepResult: true });
 
-function drainTwice(kelpie: TestKelpie, handler: ResumableHandler<unknown, unknown>, definition = work): Promise<void> {
+function drainTwice(kelpie: TestKelpie, handler: Handler<unknown, unknown>, definition = work): Promise<void> {
   return kelpie.drain(new Worker(kelpie, { onError: () => {} }).handle(definition, handler), { twice: true });
 }
 

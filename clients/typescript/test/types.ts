@@ -1,7 +1,7 @@
 // The type checker is the test: each marked line must fail it. Nothing here runs.
 
 import { defineJob, type Kelpie, Step } from "@kelpiehq/client";
-import type { Handler, Job, ResumableHandler, ResumableJob, Worker, WritingJob } from "@kelpiehq/client/worker";
+import type { Handler, Job, ManyJob, Worker } from "@kelpiehq/client/worker";
 import { z } from "zod";
 
 const resize = defineJob<{ file: string }, string>("resize");
@@ -52,21 +52,13 @@ export function consumer(worker: Worker): void {
   worker.handle(resize, ({ width }) => width);
 }
 
-/** A mock of Job needs no metadata and no methods for saved values. */
-export function mocked(
-  worker: Worker,
-  job: Omit<ResumableJob<{ file: string }>, "save" | "load" | "once" | "waitFor" | "meta">,
-): void {
-  const handler: Handler<{ file: string }, string> = ({ file }) => file;
-  handler(job.data, job satisfies Job);
+/** A helper that takes a ManyJob also accepts an ordinary job. */
+export function typed(worker: Worker, helper: (job: ManyJob) => string): void {
+  const handler: Handler<{ file: string }, string> = (_, job) => helper(job);
   worker.handle(resize, handler);
-}
-
-/** A mock of ResumableJob needs no method for output. */
-export function mockedResumable(worker: Worker, job: Omit<WritingJob<{ file: string }>, "write">): void {
-  const handler: ResumableHandler<{ file: string }, string> = ({ file }) => file;
-  handler(job.data, job satisfies ResumableJob);
-  worker.handle(resize, handler);
+  worker.handleMany(resize, { size: 2 }, (jobs) => jobs.map(helper));
+  // @ts-expect-error a job of a shared call cannot save
+  worker.handleMany(resize, { size: 2 }, (jobs) => jobs.map((job: Job) => job.id));
 }
 
 export function resuming(worker: Worker): void {

@@ -5,13 +5,13 @@ import { test } from "node:test";
 import { format } from "node:util";
 import { defineJob } from "@kelpiehq/client";
 import { TestKelpie } from "@kelpiehq/client/testing";
-import { JobSuspended, type ResumableJob } from "@kelpiehq/client/worker";
+import { type Job, JobSuspended } from "@kelpiehq/client/worker";
 import { z } from "zod";
 import { type Events, SimulatedJob } from "./simulated-job.js";
 import { leased, Site } from "./site.js";
 
 const dead = /^Discard: the handler uses the result of once pay.*save a value under that name/;
-const pay = (job: ResumableJob): Promise<unknown> => job.once<unknown>("pay", () => new Map(), z.string());
+const pay = (job: Job): Promise<unknown> => job.once<unknown>("pay", () => new Map(), z.string());
 
 /** Returns a job whose first attempt could not store the result of pay. */
 async function later(): Promise<SimulatedJob> {
@@ -24,7 +24,7 @@ test("only the first attempt gets the result, and the list is saved before null"
   for (const result of [new Map(), "x".repeat(64 << 10)]) {
     const sim = new SimulatedJob();
     const got: unknown[] = [];
-    const handler = async (job: ResumableJob) =>
+    const handler = async (job: Job) =>
       got.push(await job.once<unknown>("pay", () => result, z.string()), await job.once("nothing", () => {}));
     assert.deepEqual([await sim.attempt(handler), await sim.attempt(handler)], ["completed", "completed"]);
     assert.deepEqual([got[0], got[1], got[3]], [result, null, null]);
@@ -34,7 +34,7 @@ test("only the first attempt gets the result, and the list is saved before null"
   }
 });
 
-const uses: Record<string, (value: never, job: ResumableJob) => unknown> = {
+const uses: Record<string, (value: never, job: Job) => unknown> = {
   property: (value: { id?: number }) => value?.id,
   assignment: (value: object) => Object.assign(value, { id: 1 }),
   in: (value: object) => "id" in value,

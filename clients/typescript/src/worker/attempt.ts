@@ -12,7 +12,7 @@ import { type FlowJob, flowJobOf } from "../flow.js";
 import type { Meta } from "../meta.js";
 import { Discard } from "../outcomes.js";
 import { Added, type ReadInputs } from "./flow-io.js";
-import { framesOf, type Job, JobStopped, type StopReason, type WritingJob } from "./job.js";
+import { framesOf, type Job, JobStopped, type StopReason } from "./job.js";
 import type { JobList } from "./many.js";
 import type { Timing } from "./move.js";
 import { type LeasedJob, type Report, timeoutOf } from "./protocol.js";
@@ -46,7 +46,7 @@ const longestHold = 86_400_000;
 /**
  * @internal Implements Job. It creates its signal and its dates only on demand, because most handlers use neither.
  */
-export class Attempt implements WritingJob {
+export class Attempt implements Job {
   readonly id: string;
   readonly queue: string;
   readonly kind: string;
@@ -269,11 +269,11 @@ export class Attempt implements WritingJob {
    * throws that error in place of the handler's outcome. The exception is a postponed yield or signal wait during
    * which a `once` failed: then the handler's error counts, so that the job is retried (see `Saved.isOwnFailure`).
    */
-  async call(handler: (data: never, job: WritingJob<never>) => unknown): Promise<unknown> {
+  async call(handler: (data: never, job: Job<never>) => unknown): Promise<unknown> {
     this.throwEnding(); // a middleware may call it again
     let hasFailed = false;
     try {
-      const result = await handler(this.#data as never, this as WritingJob as WritingJob<never>);
+      const result = await handler(this.#data as never, this as Job as Job<never>);
       this.#saved?.noteReturn();
       return result;
     } catch (error) {

@@ -1,6 +1,6 @@
 export { Discard, RetryIn, Snooze } from "../outcomes.js";
-export type { ErrorHook, Handler, Middleware, ResumableHandler, WritingHandler } from "./handlers.js";
-export { type Job, JobStopped, type ResumableJob, type StopReason, TimedOut, type WritingJob } from "./job.js";
+export type { ErrorHook, Handler, Middleware } from "./handlers.js";
+export { type Job, JobStopped, type StopReason, TimedOut } from "./job.js";
 export type { ManyHandler, ManyJob, ManyOptions } from "./many.js";
 export type { HandleOptions } from "./retry-on.js";
 export { JobSuspended } from "./saved.js";

@@ -56,7 +56,14 @@ export function framesOf(error: unknown): string {
   return (error instanceof Error && /\n +at .*/s.exec(String(error.stack))?.[0]) || "";
 }
 
-/** The running attempt of a job, as handlers and middleware receive it. */
+/**
+ * The running attempt of a job, as handlers and middleware receive it.
+ *
+ * `save`, `load`, `once` and `waitFor` let long work survive retries and deploys. These methods can end the current
+ * run by throwing JobSuspended. The handler later starts again from its first line, on any worker, and finds its
+ * saved values. That uses no attempt. Invalid input throws a Discard. Do not swallow either error. If you pass a
+ * schema and the stored value does not match it, the attempt fails.
+ */
 export interface Job<Data = unknown> {
   /** The job's id. It is the same in all attempts. */
   readonly id: string;
@@ -66,11 +73,8 @@ export interface Job<Data = unknown> {
   readonly kind: string;
   /** The payload. If the definition has a schema, this is the schema's output. */
   readonly data: Data;
-  /**
-   * The metadata that the job was enqueued with. A worker always sets it. It is optional so that a mock can omit
-   * it.
-   */
-  readonly meta?: Meta;
+  /** The metadata that the job was enqueued with. */
+  readonly meta: Meta;
   /** The job's option `group`, such as a tenant id. */
   readonly group: string | undefined;
   /** The job's option `order`. If it is set, the jobs of the group run one at a time. */
@@ -136,18 +140,6 @@ export interface Job<Data = unknown> {
   sleep(duration: Duration): Promise<void>;
   /** Throws JobStopped if the handler must stop. Call it between the steps of long work. */
   check(): void;
-}
-
-/**
- * A Job that can save checkpoints and wait for signals, so that long work survives retries and deploys.
- *
- * These methods can end the current run by throwing JobSuspended. The handler later starts again from its first
- * line, on any worker, and finds its saved values. That uses no attempt. Invalid input throws a Discard. Do not
- * swallow either error. If you pass a schema and the stored value does not match it, the attempt fails.
- */
-export interface ResumableJob<Data = unknown> extends Job<Data> {
-  /** The metadata that the job was enqueued with. */
-  readonly meta: Meta;
   /**
    * Saves a checkpoint: a JSON value that later runs of this job read with `load`. A job can use 200 names and
    * 64 KiB of values.
@@ -216,10 +208,6 @@ export interface ResumableJob<Data = unknown> extends Job<Data> {
     timeout: Duration,
     schema?: StandardSchema<unknown, Value>,
   ): Promise<Value | null>;
-}
-
-/** The job that a worker passes to a handler: a ResumableJob that can also stream output. */
-export interface WritingJob<Data = unknown> extends ResumableJob<Data> {
   /**
    * Appends text to this attempt's output, which clients can stream with `JobHandle.output`. It does not wait for
    * the text to be sent. The job keeps the first 64,000 and the last 192,000 bytes.

@@ -1,6 +1,6 @@
 import "reflect-metadata";
 import type { JobDefinition } from "@kelpiehq/client";
-import type { HandleOptions, ResumableHandler } from "@kelpiehq/client/worker";
+import type { HandleOptions, Handler } from "@kelpiehq/client/worker";
 
 export type AnyJob = JobDefinition<never, unknown, unknown>;
 
@@ -8,7 +8,7 @@ const key = Symbol("kelpie:handles");
 
 /** Makes a method of a provider the handler of a job. tsc checks its data and its result against the definition. */
 export function Handles<Input, Result, Data>(definition: JobDefinition<Input, Result, Data>, options?: HandleOptions) {
-  return <Method extends ResumableHandler<Data, Result>>(
+  return <Method extends Handler<Data, Result>>(
     prototype: object,
     name: string,
     _: TypedPropertyDescriptor<Method>,

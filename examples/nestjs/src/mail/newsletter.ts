@@ -1,4 +1,4 @@
-import type { ResumableJob } from "@kelpiehq/client/worker";
+import type { Job } from "@kelpiehq/client/worker";
 import { Injectable } from "@nestjs/common";
 import { Database } from "../database.js";
 import { sendNewsletter } from "../jobs.js";
@@ -14,7 +14,7 @@ export class Newsletter {
 
   /** A long job. After a deploy or a crash it goes on behind the last page that it has saved. */
   @Handles(sendNewsletter)
-  async send({ subject }: { subject: string }, job: ResumableJob): Promise<void> {
+  async send({ subject }: { subject: string }, job: Job): Promise<void> {
     let last = await job.load("last", "");
     for (let page = await this.customersAfter(last); page.length > 0; page = await this.customersAfter(last)) {
       for (const { email } of page) {
