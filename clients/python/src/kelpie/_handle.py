@@ -279,8 +279,8 @@ class JobHandle(Generic[R]):
 def handle_of(backend: Backend, job: Request[R], stored: Record) -> JobHandle[R]:
     handle: JobHandle[Any] = JobHandle(backend, job.queue, stored["id"])
     handle.duplicate = stored.get("duplicate", False)
-    handle._decode = job.decode_result
-    if not job.keeps_result:
+    handle._decode = job._decode_result
+    if not job._keeps_result:
         handle._not_kept = "enqueue it with keep_result=True"
     elif stored.get("not_kept"):
         handle._not_kept = "it had the unique key, and has started without keep_result"

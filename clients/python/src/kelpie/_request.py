@@ -245,8 +245,8 @@ class Request(Generic[R]):
     """The job as JSON, without `meta`, `idempotency_key` and `traceparent`."""
     idempotency_key: str | None
     traceparent: str | None
-    keeps_result: bool
-    decode_result: Decoder = field(repr=False)
+    _keeps_result: bool
+    _decode_result: Decoder = field(repr=False)
     meta: dict[str, Any] = field(default_factory=dict, repr=False, hash=False)
     """The job's metadata. A hook of `App.on_enqueue` may change this dictionary."""
     _hooks: Sequence[EnqueueHook] = field(default=(), repr=False, compare=False)  # for an Outbox

@@ -52,8 +52,8 @@ class Step:
     """
 
     name: str
-    lines: bytes = field(repr=False)
-    """The step as JSON lines, in the form that is sent to Kelpie, but without metadata."""
+    # The step as JSON lines, in the form that is sent to Kelpie, but without metadata.
+    _lines: bytes = field(repr=False)
     _job: Request[Any] | None = field(default=None, repr=False, compare=False)  # for the hooks
 
     @staticmethod
@@ -148,6 +148,6 @@ def flow_file(steps: Iterable[Step], hooks: Sequence[EnqueueHook]) -> bytes:
 
 def _with_meta(step: Step, hooks: Sequence[EnqueueHook]) -> bytes:
     if not (meta := step._job and sent_meta(tagged(step._job, hooks))):
-        return step.lines
-    definition, newline, payloads = step.lines.partition(b"\n")
+        return step._lines
+    definition, newline, payloads = step._lines.partition(b"\n")
     return with_meta(definition, meta) + newline + payloads
