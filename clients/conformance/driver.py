@@ -1,4 +1,14 @@
-"""The Python driver of the conformance suite. README.md has its protocol."""
+"""The program through which the conformance suite tests the Python client.
+
+The suite is a Go test that checks the Python and TypeScript clients against the same rules. It
+cannot call Python itself, so it starts this program, which uses only the package's public API. With
+the argument `worker`, the program runs the tasks below. Each task behaves or misbehaves in one
+known way, and prints its events as JSON lines. With the argument `client`, the program reads one
+JSON command per line from stdin, makes that call, and prints the answer.
+
+Most tasks and calls exist twice, as a plain `def` and for asyncio. The setting `style` chooses
+between them. README.md lists the settings, tasks and commands.
+"""
 
 import asyncio
 import contextlib
@@ -31,7 +41,11 @@ IS_ASYNC = SETTINGS.get("style") == "asyncio"
 
 
 def pick(source: dict[str, Any], **names: str) -> dict[str, Any]:
-    """Rename the given values, and convert milliseconds to seconds."""
+    """Turn the suite's fields into keyword arguments, and convert milliseconds to seconds.
+
+    `pick(job, timeout="timeout_ms")` gives `{"timeout": 1.5}` if `job["timeout_ms"]` is 1500.
+    Fields that the source lacks are left out.
+    """
     return {
         ours: source[theirs] / 1000 if theirs.endswith("_ms") else source[theirs]
         for ours, theirs in names.items()
@@ -56,6 +70,7 @@ def emit(event: str, job: kelpie.Job | None = None, **more: Any) -> None:
 
 @contextlib.contextmanager
 def events(reports_stop: bool = True) -> Iterator[kelpie.Job]:
+    """Print the start and the end of a task for the suite, and also its stop if there is one."""
     job = kelpie.current_job()
     emit("start", attempt=job.attempt, traceparent=job.traceparent)
     try:
@@ -69,7 +84,7 @@ def events(reports_stop: bool = True) -> Iterator[kelpie.Job]:
 
 
 def task(fn: Callable[..., Any]) -> None:
-    """Declare a function that does not wait as a handler of the chosen style."""
+    """Declare a function that never waits, as a `def` task or as an async task, by the style."""
 
     @wraps(fn)
     def plain(**arguments: Any) -> Any:
@@ -445,6 +460,7 @@ async def ascript(calls: list[dict[str, Any]], catch: bool = False) -> Any:
     return "caught"
 
 
+# Tasks that wait need a separate function for each style. Both get the plain function's name.
 STYLES: list[tuple[Callable[..., Any], Callable[..., Any]]] = [
     (sleep, asleep),
     (ignore, aignore),
@@ -520,7 +536,7 @@ if SETTINGS.get("tag"):
 
 
 def call(target: object, method: str, *args: Any, **kwargs: Any) -> Any:
-    """Call a method, or its twin for asyncio."""
+    """Call a method of the client. In the asyncio style, call its async version instead."""
     if IS_ASYNC:
         twin = getattr(target, "async_wait" if method == "wait" else "a" + method)
         return asyncio.run(finish(twin(*args, **kwargs)))
@@ -615,6 +631,7 @@ handles: dict[str, kelpie.JobHandle[Any]] = {}
 
 
 def answer(command: dict[str, Any]) -> dict[str, Any]:
+    """Carry out one command of the suite, and return the answer to print."""
     tag.set(command.get("tag"))
     match command["op"]:
         case "enqueue":

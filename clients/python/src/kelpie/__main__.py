@@ -1,4 +1,9 @@
-"""The commands of `python -m kelpie`."""
+"""The entry point of `python -m kelpie`, which has two commands.
+
+`worker` runs the tasks of an app. `schedules sync` stores the app's declared schedules in Kelpie,
+usually as a step of a deploy. Both commands import the user's app by its name, so the current
+directory is added to the import path first.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,10 @@
-"""Splits the jobs of `enqueue_many` into requests."""
+"""Splits the jobs of `enqueue_many` into HTTP requests of at most 1,000 jobs and about 1 MB.
+
+A caller may repeat `enqueue_many` with the same idempotency key, and no job may then be stored
+twice. The node recognizes a job by the key of its request and by its position in that request. So
+the same jobs must always land at the same positions. Where a job is left out of a request, a
+placeholder takes its position.
+"""
 
 from __future__ import annotations
 
@@ -8,12 +14,12 @@ from typing import Any
 from ._request import Request, text_of
 from ._transport import BATCH_BYTES, BATCH_JOBS
 
-# A node refuses this job. It keeps the places of the other jobs, on which their keys depend.
+# A node refuses this line, so it stores nothing. But the jobs after it keep their positions.
 _PLACEHOLDER = b'{"kind":""}'
 
 
 def _batches(jobs: Sequence[Request[Any]]) -> Iterator[list[Request[Any]]]:
-    """Split jobs into requests. The same jobs give the same requests, so that keys match."""
+    """Split jobs into batches by their number, their size without metadata, and their trace."""
     batch: list[Request[Any]] = []
     size = 0
     for job in jobs:
@@ -30,8 +36,9 @@ def _batches(jobs: Sequence[Request[Any]]) -> Iterator[list[Request[Any]]]:
 def parts_of(jobs: Sequence[Request[Any]]) -> Iterator[tuple[list[Request[Any]], int]]:
     """Yield the jobs of each request, and the number of placeholders before them.
 
-    A repeat may have other metadata, and each job must still get the same key. So metadata does
-    not change the batches. If it makes one too large, that is sent in parts.
+    A repeated call may have other metadata, and each job must still keep its position. So metadata
+    does not affect the batches. If it makes a batch too large, that batch is sent in parts. If the
+    first part takes 600 jobs, the second part begins with 600 placeholders.
     """
     for batch in _batches(jobs):
         first = size = 0

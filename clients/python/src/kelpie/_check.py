@@ -1,4 +1,13 @@
-"""Finds out whether a stored value will arrive as it was given."""
+"""Finds out whether a value will reach its reader as it was given.
+
+Arguments, results and saved values travel as JSON, which changes some of them silently. For
+example, a `date` arrives as a string unless an annotation tells the worker to convert it back.
+Without a check, the user would notice that only when a task fails in another process. So this
+module encodes and decodes the value at the sender, and describes the first difference, such as
+"date arrives as str".
+
+A mere change of form gives a warning. _loss.py raises an error if data would be lost.
+"""
 
 from __future__ import annotations
 
@@ -25,17 +34,20 @@ class CheckedPayload(dict[str, Any]):
 
 
 def is_plain(value: Any) -> bool:
-    """Whether JSON certainly keeps the value. This spares most arguments the round trip."""
+    """Return whether JSON certainly keeps the value, so that it need not be encoded for a check."""
     return value.isascii() if type(value) is str else type(value) in _PLAIN
 
 
 def change_of(value: Any, decode: Decoder) -> str | None:
-    """Say how encoding and decoding change a value. Their errors pass."""
+    """Describe how encoding and decoding change a value, or return None if they do not.
+
+    Errors of the encoder and the decoder are raised.
+    """
     return _change(value, _arriving(value, decode))
 
 
 def change_without_loss(where: str, value: Any, decode: Decoder) -> str | None:
-    """Like `change_of`, but raise LostData if the value does not only change its form."""
+    """Like `change_of`, but raise LostData if the change would lose data."""
     got = _arriving(value, decode)
     if change := _change(value, got):
         refuse_loss(where, value, got)
@@ -47,7 +59,7 @@ def _arriving(value: Any, decode: Decoder) -> Any:
 
 
 def warning_of(value: Any, hint: Any = None) -> str | None:
-    """Like `change_of`, for a value that is already encoded. It raises no error."""
+    """Like `change_of`, for a value that is known to be encodable. It never raises an error."""
     try:
         if hint in (None, type(value)) and _is_json(value):
             return None
@@ -71,12 +83,12 @@ def log_change(what: str, name: str, value: Any, remedy: str = _USE_TASK) -> Non
 
 
 def cause_of(error: Exception) -> str:
-    """The message of another error may quote a value."""
+    """Describe an error for a message. Other errors may quote a value, so give only their type."""
     return str(error) if isinstance(error, DecodeError | NameError) else type(error).__name__
 
 
 def _is_json(value: Any) -> bool:
-    """Whether a value has only the types of parsed JSON. This is quicker than a round trip."""
+    """Return whether a value has only the types of parsed JSON. This is quicker than encoding."""
     if type(value) is dict:
         for key, item in value.items():
             if type(key) is not str or not (type(item) in _SCALARS or _is_json(item)):
@@ -88,13 +100,14 @@ def _is_json(value: Any) -> bool:
 
 
 def _change(sent: Any, got: Any) -> str | None:
+    """Describe the first difference between two values, at any depth, or return None."""
     if sent is got:
         return None
     if type(sent) is CheckedPayload:
         sent = dict(sent)
     name = type(sent).__name__
     if type(sent) is not type(got):
-        if type(sent) is int and type(got) is float and sent == got:  # typing allows it
+        if type(sent) is int and type(got) is float and sent == got:  # typing allows int for float
             return None
         if isinstance(got, str) and is_text(sent):
             return None
@@ -117,7 +130,10 @@ def _change(sent: Any, got: Any) -> str | None:
 
 
 def _parts(value: Any) -> list[Any] | None:
-    """Return what a container holds. `==` would miss that True has become 1."""
+    """Return the items of a container, or None for another value.
+
+    Containers are compared item by item, because `==` would miss that True has become 1.
+    """
     cls = type(value)
     if cls is str or cls is float or cls is int:
         return None

@@ -1,4 +1,15 @@
-"""The calls of a producer, over HTTP."""
+"""Makes the HTTP calls of an App, such as enqueue, cancel and the wait for a result.
+
+_transport.py repeats a failed request at the next node (a Kelpie server). But if only the answer
+was lost, the first request has already taken effect. This module decides for each call what a
+repeat means. For example, a node stores a job with the id "a", and its answer is lost. The repeat
+is refused because job "a" exists, and the caller must still see a success.
+
+Each call collects its failed tries in a list `failures`, and `_applied(failures)` says whether one
+of them may have taken effect. If no node answers in time, the call raises OutcomeUnknown in that
+case, and otherwise Unavailable. A call that would do harm twice, such as `copy`, is not repeated
+after a lost answer.
+"""
 
 from __future__ import annotations
 
@@ -55,8 +66,8 @@ log = logging.getLogger("kelpie")
 ENDED = ("completed", "dead", "cancelled")
 _FLOW_ENDED = ("completed", "failed", "cancelled")
 _FLOW_RATE = 100_000  # bytes a second; a node that stores a flow more slowly counts as silent
-_LAST_TRY = 1.0  # seconds for a save of a handler that must end
-_WAIT = 10.0  # of one request; a node that hangs delays a result so long
+_LAST_TRY = 1.0  # seconds for the last try of a save, when its handler must end
+_WAIT = 10.0  # seconds of one long poll; a node that hangs delays a result this long
 
 
 class Backend(Protocol):
@@ -109,6 +120,8 @@ def flow_path(id: str) -> str:
 
 
 class Client:
+    """The Backend that talks to real nodes."""
+
     def __init__(self, settings: Settings) -> None:
         self.transport = Transport(settings)
         self._timeout = settings.request_timeout
@@ -123,6 +136,10 @@ class Client:
         key_name: str = "idempotency_key",
         deadline: float | None = None,
     ) -> T:
+        """Call `send` with one node after another until a node answers, or the deadline passes.
+
+        The error OutcomeUnknown names `key`, with which the user can safely repeat the call.
+        """
         try:
             return self._repeat(send, deadline or self._deadline(), failures)
         except NodeFailure:
@@ -133,7 +150,11 @@ class Client:
             raise OutcomeUnknown(f"the call may have been applied: {why}{hint}", key) from None
 
     def _repeat(self, send: Callable[[Node], T], deadline: float, failures: list[NodeFailure]) -> T:
-        """Calls that have waited for a thread must not wait for one time-out after another."""
+        """Try the nodes, unless another call has found them silent since this call's deadline.
+
+        Async calls may wait in line for a thread. During an outage, each of them would otherwise
+        sit through its own timeouts, one call after another.
+        """
         silent_at, cause = self._silence
         if silent_at > deadline:
             failures.append(NodeFailure(cause, applied=False))
@@ -149,6 +170,7 @@ class Client:
         return time.monotonic() + self.transport.settings.retry_for
 
     def enqueue(self, job: Request[Any]) -> Record:
+        """Store one job. Its first try may share a request with other calls: see _sharing.py."""
         key, sharing, caller = job.idempotency_key or _new_key(), self._shared(), object()
         shared, deadline = None, self._deadline()
         try:
@@ -160,7 +182,7 @@ class Client:
         finally:
             sharing.leave(caller)
             if shared:
-                shared.cancel()  # after an exception from a signal
+                shared.cancel()  # withdraws the job if a signal has raised an exception here
 
     async def aenqueue(self, job: Request[Any]) -> Record:
         key, sharing, caller = job.idempotency_key or _new_key(), self._shared(), object()
@@ -175,7 +197,7 @@ class Client:
             sharing.leave(caller)
 
     def _shared(self) -> Sharing:
-        """A forked process has none of the callers and senders of its parent."""
+        """Return this process's Sharing. A forked process lacks its parent's threads."""
         if self._sharing.pid != os.getpid():
             self._sharing = Sharing(self.transport)
         return self._sharing
@@ -201,6 +223,11 @@ class Client:
     def enqueue_many(
         self, jobs: Sequence[Request[Any]], key: str | None
     ) -> list[Record | KelpieError]:
+        """Store jobs in several requests, and return the stored job or an error for each.
+
+        If the first request fails as a whole, its error is raised. If a later request fails, the
+        rest is not sent.
+        """
         key = key or _new_key()
         outcomes: list[Record | KelpieError] = []
         stops = Stops()
@@ -218,6 +245,11 @@ class Client:
     def _enqueue_batch(
         self, jobs: list[Request[Any]], key: str, offset: int, skip: int, stops: Stops
     ) -> list[Record | KelpieError]:
+        """Send one request, whose first `skip` lines are placeholders: see _batches.py.
+
+        `offset` is the position of its first line among all jobs of the call. `stops` remembers
+        failed jobs, so that no later job of a strict group is stored behind a gap.
+        """
         if len(jobs[0].body) >= MAX_BODY:  # such a job is alone in its batch
             stops.fail(jobs[0], _too_large(jobs[0]))
             return [_too_large(jobs[0])]
@@ -250,8 +282,9 @@ class Client:
             if held := stops.check(job):
                 outcomes[n] = held
             elif _applied(failures) and job.id and isinstance(outcome, APIError):
-                # Nodes ignore the key for a job with an id, and a line has no type of error. A
-                # call for the job alone tells whether it exists.
+                # An earlier try may have stored this job. Nodes ignore the idempotency key for a
+                # job with an id, and the error in a line has no type. So only a call for this job
+                # alone tells whether the error means that the job exists.
                 try:
                     outcomes[n] = self._alone(job, _new_key(), list(failures), self._deadline())
                 except (APIError, QueueFull) as error:
@@ -299,7 +332,10 @@ class Client:
         deadline: float,
         interrupt: Interrupt,
     ) -> Record:
-        """Read a path until the answer is wanted. This outlasts failures of nodes and of Redis."""
+        """Long-poll a path until `is_wanted` accepts the answer, or raise TimeoutError.
+
+        The wait goes on through failures of nodes and of Redis.
+        """
 
         def send(node: Node) -> Record:
             began = time.monotonic()
@@ -307,6 +343,7 @@ class Client:
             target = f"{path}{'&' if '?' in path else '?'}wait={duration_text(wait)}"
             answer = node.send("GET", target, None, self._timeout, wait=wait, interrupt=interrupt)
             record: Record = answer.records(dict)
+            # A node that shuts down ends its long polls early. Go on at another node.
             if not is_wanted(record) and time.monotonic() - began < wait / 2:
                 raise NodeFailure(f"{node.address}: the node stops", applied=False)
             return record
@@ -337,7 +374,7 @@ class Client:
         except Conflict as error:
             return error.problem.get("state") == "cancelled"
         except JobGone:
-            if not _applied(failures):  # else the first call has probably deleted it
+            if not _applied(failures):  # otherwise an earlier try has probably deleted the job
                 raise
         return True
 
@@ -377,7 +414,7 @@ class Client:
         return True
 
     def edit(self, queue: str, id: str, changes: dict[str, Any]) -> Record:
-        """A repeat is safe. A node also finds a job that the lost call has moved."""
+        """Change a stored job. A repeat is safe, even if the first try has moved the job."""
         path, body = _job_path(queue, id) + "/edit", _changes_text(changes)
         failures: list[NodeFailure] = []
         try:
@@ -423,7 +460,7 @@ class Client:
             raise
 
     def start_flow(self, file: bytes, query: dict[str, str], traceparent: str | None) -> None:
-        """The query has an id, so a repeat starts no second flow."""
+        """Start a flow. The query contains the flow's id, so a repeat starts no second flow."""
         path, timeout = f"/v1/flows?{urlencode(query)}", self._timeout + len(file) / _FLOW_RATE
         headers = {"Content-Type": "application/jsonl"}
         if traceparent:
@@ -442,7 +479,10 @@ class Client:
                 raise
 
     def inputs(self, request: dict[str, str]) -> Record:
-        """Return a page of the inputs of a lease. Each node is tried once."""
+        """Return a page of the jobs that a running step of a flow has as inputs.
+
+        Each node is tried once.
+        """
 
         def send(node: Node) -> Record:
             answer = node.send("POST", "/v1/lease/inputs", encode(request), self._timeout)
@@ -457,10 +497,10 @@ class Client:
             raise Unavailable(f"no node answered: {last}") from None
 
     def saved(self, request: dict[str, Any], is_last_try: bool) -> Record:
-        """Read the values of a lease, or save one. Each node is tried once.
+        """Read the saved values of a running job, or save one value. Each node is tried once.
 
-        If some nodes refuse the call and the others are away, a repeat would only let the job
-        time out. So this raises the refusal, unless a node says that Redis is away.
+        If some nodes refuse the call and the others are unreachable, repeating it would only let
+        the job time out. So this raises the refusal, unless a node says that Redis is unavailable.
         """
         body, timeout = encode(request), _LAST_TRY if is_last_try else self._timeout
 
@@ -474,7 +514,10 @@ class Client:
         return self._try_each(send)
 
     def write_output(self, entries: list[bytes], timeout: float) -> list[str]:
-        """Send text of leases, and return the status of each. It fails like `saved`."""
+        """Send the output of running jobs, and return a status for each entry.
+
+        Each node is tried once, and errors are raised as in `saved`.
+        """
 
         def send(node: Node) -> list[str]:
             answer = node.send("POST", "/v1/lease/output", b"[%b]" % b",".join(entries), timeout)
@@ -555,7 +598,10 @@ def _gone_if_not_found() -> Iterator[None]:
 
 
 def _refusal(failures: Sequence[NodeFailure]) -> Unavailable:
-    """Return the error of a call that no node has applied. The last answer of a node counts."""
+    """Return the error for a call that has certainly had no effect.
+
+    It is QueueFull if the last node that has answered reported a full queue.
+    """
     answers = [failure for failure in failures if failure.problem]
     if answers and answers[-1].problem == "/problems/queue-full":
         return QueueFull(str(answers[-1]))
@@ -569,7 +615,7 @@ def _causes(failures: Sequence[NodeFailure]) -> str:
 
 
 def _stored(answer: Record) -> Record:
-    """Read the answer to an enqueue. Its key may belong to another job, and then it has failed."""
+    """Return the answer to an enqueue, or raise BadInput if another job has used its key."""
     if answer.get("differs"):
         detail = (
             f"the job is not stored: its idempotency_key belongs to job {answer['id']},"
@@ -587,6 +633,7 @@ def _outcome(line: Record) -> Record | KelpieError:
 
 
 def _applied(failures: list[NodeFailure]) -> bool:
+    """Return whether one of the failed tries may have taken effect."""
     return any(failure.applied for failure in failures)
 
 

@@ -1,4 +1,13 @@
-"""Converts values to JSON, and back by their annotations. Errors never quote a value."""
+"""Converts Python values to JSON, and converts parsed JSON back to the annotated types.
+
+Jobs are stored as JSON, but a task may take a dataclass, a datetime or a Pydantic model. `encode`
+turns such values into plain JSON, which keeps no trace of their types. So the reader needs the
+task's annotations: `decoder(list[date])` returns a function that turns `["2030-01-02"]` into a list
+of dates, and raises DecodeError for anything else.
+
+The errors name the field and the expected type. They never quote a value, because they end up in
+logs and a payload may be secret.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +35,7 @@ Decoder: TypeAlias = Callable[[Any], Any]
 
 
 text_checks: list[Callable[[Any], bool]] = []
-"""A framework adds a check for its objects that stand for strings."""
+"""Tests for objects that are encoded as strings. kelpie.django adds one for its lazy texts."""
 
 
 def is_text(value: Any) -> bool:
@@ -34,6 +43,7 @@ def is_text(value: Any) -> bool:
 
 
 def _plain(value: Any) -> Any:
+    """Convert a value that the json module does not know into one that it knows."""
     if isinstance(value, date | time):
         return value.isoformat()
     if isinstance(value, UUID | Decimal | PurePath):
@@ -142,6 +152,8 @@ _list, _dict = _exactly(list), _exactly(dict)
 
 
 def _scalar(name: str, sources: tuple[type, ...], convert: Decoder) -> Decoder:
+    """Return a decoder that accepts the JSON types in `sources`, and calls `convert`."""
+
     def decode(value: Any) -> Any:
         if type(value) not in sources:
             raise _mismatch(name, value)
@@ -154,7 +166,7 @@ def _scalar(name: str, sources: tuple[type, ...], convert: Decoder) -> Decoder:
 
 
 def _iso(text: str) -> str:
-    """Python 3.10 reads neither the Z nor the nanoseconds that Go and JavaScript write."""
+    """Adapt a time from Go or JavaScript for Python 3.10, which reads no Z and no nanoseconds."""
     text = re.sub(r"\.(\d+)", lambda digits: f".{digits[1]:0<6.6}", text)
     return text.replace("Z", "+00:00")
 
@@ -185,6 +197,8 @@ def _literal(literal: Any) -> Decoder:
 
 
 def _first(choices: list[Decoder], name: str) -> Decoder:
+    """Return a decoder that uses the first of the choices that accepts the value."""
+
     def decode(value: Any) -> Any:
         for choice in choices:
             try:
@@ -197,8 +211,12 @@ def _first(choices: list[Decoder], name: str) -> Decoder:
 
 
 def _members(hints: tuple[Any, ...], name: str) -> Decoder:
-    """Decode a union by the member that changes the JSON least, and else by the first."""
-    # A datetime would also take the text of a date.
+    """Return the decoder of a union. It chooses the member that changes the JSON least.
+
+    Suppose that class A has the field x, and class B has x and y. `{"x": 1, "y": 2}` fits both, but
+    A would drop y, so `A | B` gives a B. If members fit equally well, the first one wins.
+    """
+    # Try date first, because datetime would also accept the text of a date.
     ordered = sorted(hints, key=lambda hint: hint is not date) if datetime in hints else hints
     choices = [decoder(hint) for hint in ordered if hint is not types.NoneType]
     takes_none = types.NoneType in hints
@@ -235,7 +253,10 @@ def _distance_of(value: Any, decoded: Any) -> tuple[int, int]:
 
 
 def _distance(sent: Any, back: Any) -> tuple[int, int]:
-    """Count the lost parts, and those that are new or of another type. Spelling may differ."""
+    """Compare two JSON values. Return how many parts are lost, and how many are new or retyped.
+
+    Scalars of the same type count as equal, because a time or a number has several spellings.
+    """
     if type(sent) is not type(back):
         return 0, 1
     if type(sent) is dict:
@@ -281,7 +302,10 @@ def _mapping(key_hint: Any, item_hint: Any) -> Decoder:
 
 
 def object_decoder(hints: Mapping[str, Any], required: Iterable[str], rest: Any = None) -> Decoder:
-    """Decode the fields of an object to a dict. `rest` decodes unknown ones; None drops them."""
+    """Return a decoder that turns a JSON object into a dict, with a type for each field.
+
+    `rest` decodes the fields that have no hint. If it is None, these fields are dropped.
+    """
     decoders = {name: decoder(hint) for name, hint in hints.items()}
     needed = frozenset(required)
 

@@ -1,6 +1,12 @@
 """Keeps the digits of a JSON number that a float would lose, for a task that wants a Decimal.
 
-A record with such a number also gets its payload or result with those numbers as text.
+A producer in another language sends `{"price": 19.90}`. Python's parser makes the float 19.9 of
+that, and with longer numbers it even rounds. By the time the task's annotation asks for a Decimal,
+the original digits would be gone.
+
+So `parse_records` gives a job with such a number an extra field: a copy of its payload or result in
+which the floats are strings, here `{"price": "19.90"}`. `decode_exactly` takes a number from that
+copy wherever the task wants a Decimal or an int.
 """
 
 from __future__ import annotations
@@ -13,10 +19,12 @@ from typing import Any
 from ._codec import Decoder, as_json
 
 DIGITS = "_digits"
-"""The name of that field. Its value is plain JSON."""
+"""The name of the extra field. Its value is plain JSON."""
 
 
 class _Inexact(Exception):
+    """Ends the first parse at a number that a float does not reproduce digit for digit."""
+
     pass
 
 
@@ -62,11 +70,14 @@ def decode_exactly(decode: Decoder, value: Any, digits: Any) -> Any:
 
 
 def _with_digits(value: Any, digits: Any, encoded: Any) -> Any:
-    """Replace each float that has become a Decimal or an int. Their encoding shows which."""
+    """Replace each float that was decoded to a Decimal or an int with its exact digits.
+
+    `encoded` is the decoded value as JSON again. A Decimal shows there as a string.
+    """
     if isinstance(value, dict) and isinstance(encoded, dict):
         return {k: _with_digits(v, digits[k], encoded.get(k)) for k, v in value.items()}
     if isinstance(value, list) and isinstance(encoded, list):
-        if len(encoded) != len(value):  # a set has dropped some
+        if len(encoded) != len(value):  # a set has dropped duplicates
             encoded = encoded[:1] * len(value)
         return list(map(_with_digits, value, digits, encoded))
     if type(value) is float and type(encoded) is str and _is_number(encoded):

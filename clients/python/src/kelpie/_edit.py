@@ -1,4 +1,9 @@
-"""The changes of an edit or a copy of a stored job."""
+"""Builds the request body with which a stored job is edited or copied.
+
+Both calls accept the same changes: a new payload, kind, priority or queue. An argument that is None
+keeps the old value. The payload is the exception, because None is a valid payload, so it needs a
+marker of its own for "not given".
+"""
 
 from __future__ import annotations
 
@@ -8,6 +13,7 @@ from typing import Any, TypedDict
 from ._check import log_change
 from ._request import NO_PAYLOAD, check_name
 
+# The states in which a job can be edited.
 EDITABLE = ("waiting", "delayed", "dead")
 
 _NULL = base64.b64encode(b"null").decode()
@@ -30,7 +36,7 @@ def edit_fields(
 ) -> dict[str, Any]:
     """Return the body of the call. The node checks the range of the priority."""
     fields: dict[str, Any] = {}
-    if payload is None:  # in set_payload, null keeps the old one
+    if payload is None:  # a null in set_payload would keep the old payload
         fields["set_payload_base64"] = _NULL
     elif payload is not NO_PAYLOAD:
         fields["set_payload"] = payload

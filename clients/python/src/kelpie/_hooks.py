@@ -1,4 +1,10 @@
-"""The middleware, hooks and lifespans of an App."""
+"""Stores the functions that a user registers on an App to run around or beside its jobs.
+
+Middleware wraps each attempt, and a lifespan wraps the whole life of a worker's process. Error
+hooks are called after a failed attempt, and enqueue hooks before a job is sent. Users write
+middleware and lifespans as generators or as context managers, with or without `async`. This module
+brings them into one form, and notes whether jobs need an event loop for them.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +29,7 @@ ErrorHook: TypeAlias = Callable[[Job, BaseException], object]
 
 
 class Manager(NamedTuple):
-    """Makes a context manager."""
+    """A middleware or a lifespan, as a function that returns a context manager."""
 
     make: Callable[..., Any]
     is_async: bool
@@ -44,9 +50,10 @@ class Hooks:
         self.middleware: list[Manager] = []
         self.on_error: list[ErrorHook] = []
         self.on_enqueue: list[EnqueueHook] = []
-        self.need_loop = False  # a job has an async hook, even if its handler is a plain def
-        # Only a worker enters these, around all that a job runs in a thread or on the loop.
-        # That includes its error hooks. They must not raise.
+        self.need_loop = False  # an async hook exists, so even `def` handlers need the event loop
+        # A worker enters these two around everything that a job runs in a thread or on the event
+        # loop, including its error hooks. kelpie.django sets them to manage its database
+        # connections. They must not raise.
         self.in_thread: Callable[[], AbstractContextManager[None]] = contextlib.nullcontext
         self.on_loop: Callable[[], AbstractContextManager[None]] = contextlib.nullcontext
         self._lifespans: list[Manager] = []
@@ -70,7 +77,7 @@ class Hooks:
 
     @contextlib.contextmanager
     def lifespan(self) -> Iterator[None]:
-        """Enter the plain lifespans. They come first, since they may not want a running loop."""
+        """Enter the `def` lifespans. They come first, as their code may refuse a running loop."""
         with contextlib.ExitStack() as stack:
             for make, is_async in self._lifespans:
                 if not is_async:

@@ -1,7 +1,8 @@
-"""One HTTP/1.1 connection.
+"""A minimal HTTP/1.1 client for one connection to a node, directly or through a proxy.
 
-http.client writes a request in two parts and reads headers with the parser for mail. That took
-half of the CPU of a worker's parent process.
+It replaces http.client, which writes a request in two parts and reads the headers with Python's
+parser for mail. That takes half of the CPU time of a worker's parent process. _transport.py keeps
+these connections for reuse, and decides what to do when one fails.
 """
 
 from __future__ import annotations
@@ -51,7 +52,7 @@ def encode_request(method: str, path: str, headers: Mapping[str, str], body: byt
 
 
 class Connection:
-    """A broken or incomplete answer raises OSError."""
+    """A connection that carries one request at a time. A broken or cut answer raises OSError."""
 
     def __init__(
         self,
@@ -71,20 +72,27 @@ class Connection:
         except BaseException:
             self.socket.close()
             raise
-        self.keeps_alive = False  # after the last exchange
+        self.keeps_alive = False  # whether the last answer allows another request
         self._reader = self.socket.makefile("rb")
         self._pid = os.getpid()
 
     def _tunnel(self, target: str, proxy: Proxy) -> None:
+        """Ask the proxy to pass bytes to the target, so that TLS can start."""
         headers = {"Host": target, **proxy.headers}
         self.socket.sendall(encode_request("CONNECT", target, headers, b""))
-        with self.socket.makefile("rb") as self._reader:  # in TLS the client speaks first
+        # This reader can be thrown away without losing bytes, because in TLS the client speaks
+        # first.
+        with self.socket.makefile("rb") as self._reader:
             _, status, _ = self._head()
         if status >= 300:
             raise ConnectionError(f"the proxy refuses the connection with status {status}")
 
     def is_usable(self) -> bool:
-        """An idle connection is readable only if the other side has closed it."""
+        """Return whether this idle connection can carry another request.
+
+        It cannot after a fork, because the parent still uses the socket. Nor can it if the socket
+        is readable, which for an idle connection means that the other side has closed it.
+        """
         if self._pid != os.getpid():
             return False
         if not hasattr(select, "poll"):
@@ -137,7 +145,7 @@ class Connection:
         return {name.lower(): value.strip() for name, _, value in fields}
 
     def _header_lines(self) -> list[str]:
-        if block := _HEADER_LINES.match(self._reader.peek()):  # mostly all have arrived
+        if block := _HEADER_LINES.match(self._reader.peek()):  # usually all headers have arrived
             return self._reader.read(block.end()).decode("latin-1").split("\r\n")[:-2]
         lines: list[str] = []
         for _ in range(_MAX_HEADERS):

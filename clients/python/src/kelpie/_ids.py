@@ -1,4 +1,9 @@
-"""UUIDs of version 7, which begin with their time. Python makes them only from 3.14 on."""
+"""Makes job ids that contain their time of creation: UUIDs of version 7.
+
+Outbox rows and the jobs of `django.tasks` get such ids. Django's `enqueued_at` is read back from
+the id, so it is the same whether the job is still a row or already in its queue. Python's own
+`uuid.uuid7` exists only from 3.14 on.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +24,7 @@ def new_id() -> str:
 
 
 def time_of(id: str) -> datetime | None:
-    """Return None for any other id."""
+    """Return the time in an id, or None if the id is not a UUID of version 7."""
     try:
         if (parsed := uuid.UUID(id)).version != 7:
             return None

@@ -1,4 +1,13 @@
-"""The metadata of a job: its limits, and its place in a request."""
+"""Checks the metadata of a job, and adds it to the job's JSON.
+
+Metadata is a few pairs of strings that travel beside the payload, such as a request id. The client
+checks a node's limits itself, so that a mistake is reported at the call, even if the job first goes
+into an outbox table.
+
+The client also adds one pair of its own, the *mark*. A task that is named after its function gets
+the kind "send" both in sms.py and in mail.py. The mark, such as "sms.send", keeps its jobs from
+reaching the other function. Users do not see the mark in `job.meta`.
+"""
 
 from __future__ import annotations
 
@@ -36,7 +45,7 @@ def check_meta(meta: Mapping[str, Any]) -> None:
 
 
 def with_meta(text: bytes, meta: Mapping[str, Any]) -> bytes:
-    """Add the field to a JSON object that has other fields."""
+    """Add the field "meta" to the text of a JSON object that is not empty."""
     return b'%b,"meta":%b}' % (text[:-1], encode(meta))
 
 

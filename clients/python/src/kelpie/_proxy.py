@@ -1,4 +1,9 @@
-"""A forward proxy between this process and a node."""
+"""Turns the App's option `proxy` into the address and the login of a forward proxy.
+
+The option is a URL, or True to obey variables such as HTTPS_PROXY and NO_PROXY. By default these
+variables are ignored, because many machines name a proxy for the internet that cannot reach
+Kelpie's nodes.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +19,7 @@ class Proxy(NamedTuple):
 
 
 def proxy_for(node: SplitResult, setting: str | bool) -> Proxy | None:
-    """Only True obeys the environment. Many machines name a proxy that cannot reach the nodes."""
+    """Return the proxy through which to reach a node, or None for a direct connection."""
     if setting is True:
         import urllib.request  # slow, and rarely needed
 

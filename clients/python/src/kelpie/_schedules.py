@@ -1,4 +1,10 @@
-"""Schedules that are declared with the code, and the call that puts them in force."""
+"""Collects the schedules that an App declares in its code, and syncs them to Kelpie.
+
+A schedule starts a job at fixed times, as cron does. Declaring one only checks it and stores it in
+memory. It takes effect when a deploy calls `App.sync_schedules`, which sends all schedules of the
+app in one request. The node then also removes the app's schedules that the code does not declare.
+Each sync carries a revision, so that an older deploy cannot undo a newer one.
+"""
 
 from __future__ import annotations
 
@@ -62,6 +68,7 @@ class ScheduleSync:
 
 
 def _timing_fields(name: str, options: Mapping[str, Any]) -> dict[str, Any]:
+    """Check the options of a schedule, and return them as the API takes them."""
     if unknown := sorted(options.keys() - ScheduleOptions.__annotations__.keys()):
         hint = "the options of its job belong in task.options(...)"
         raise TypeError(f"schedule {name}: unknown option {unknown[0]!r}: {hint}")
@@ -95,14 +102,15 @@ class Schedules:
 
     def __init__(self) -> None:
         self.zone: str | None = None  # for schedules that name none
-        # A task is encoded only for a sync: its annotations may name classes that come later.
+        # The timing and the job of each schedule, by name. A task's job is encoded only for a sync,
+        # because its annotations may name classes that are defined later.
         self._all: dict[str, tuple[dict[str, Any], Enqueuer[..., Any] | Request[Any]]] = {}
 
     def __len__(self) -> int:
         return len(self._all)
 
     def with_zone(self, timing: dict[str, Any]) -> dict[str, Any]:
-        """An interval does not depend on a zone."""
+        """Add the default time zone to a cron expression. An interval needs no zone."""
         if not self.zone or str(timing["cron"]).startswith("@every"):
             return timing
         return {"zone": self.zone} | timing

@@ -1,9 +1,14 @@
-"""Lets concurrent enqueues share a request.
+"""Lets concurrent calls of `enqueue` share one HTTP request.
 
-While two enqueues are under way, further ones wait in a line for their queue. A thread sends all
-that wait as one request, with the idempotency key of each. That is their first try. A job that it
-has not stored goes on alone with the same key, so it is retried and fails as in a single call.
-Only after a 429 do the jobs stay together, since more requests would make that worse.
+Suppose that 100 threads or asyncio tasks enqueue a job at the same moment. The first two send their
+own requests, so a lone caller never waits for others. The other 98 wait in a line for their queue.
+A sender thread takes all calls that are in the line, and sends them as one request, with the
+idempotency key of each job.
+
+That request is only the first try of each job. If it does not store a job, the caller goes on alone
+with the same key, so retries and errors are the same as without sharing. The exception is the
+answer 429 (too many requests). Then the jobs stay together for the next try, because more requests
+would make the overload worse.
 """
 
 from __future__ import annotations
@@ -25,7 +30,7 @@ Try: TypeAlias = dict[str, Any] | list[NodeFailure]
 """The stored job, or else the failures with which its caller goes on."""
 _Line: TypeAlias = tuple[str, str | None]  # a queue, and the traceparent of the request
 
-_ALONE = 2
+_ALONE = 2  # so many concurrent callers send their own requests
 _MAX_SHARED = 64 << 10  # bytes of a job; a larger one would only delay the others
 
 
@@ -41,16 +46,19 @@ class Sharing:
     def __init__(self, transport: Transport) -> None:
         self.pid = os.getpid()
         self._transport = transport
-        self._callers: set[object] = set()
+        self._callers: set[object] = set()  # the calls of enqueue that are under way
         self._joining: set[int] = set()  # threads that may hold the lock
         self._new_lock = threading.Lock  # gevent and eventlet replace it
         self._lock = threading.Lock()
-        self._lines: dict[_Line, deque[_Call]] = {}  # each has a sender
+        self._lines: dict[_Line, deque[_Call]] = {}  # each line has a sender thread
 
     def enter(
         self, caller: object, job: Request[Any], key: str, deadline: float
     ) -> Future[Try] | None:
-        """Return the first try of a job, or None if it goes alone. A cancel withdraws the job."""
+        """Put a job in line, and return a future for its first try. None means: send it alone.
+
+        Cancelling the future withdraws a job that is not sent yet. Always call `leave` afterwards.
+        """
         self._callers.add(caller)
         if len(self._callers) <= _ALONE or len(job.body) > _MAX_SHARED:
             return None
@@ -60,7 +68,7 @@ class Sharing:
             return None
         if (thread := threading.get_ident()) in self._joining:  # a signal handler enqueues
             return None
-        # A header loses the spaces around it.
+        # Strip the key, because a repeat sends it in a header, which loses surrounding spaces.
         text = b'%b,"idempotency_key":%b}\n' % (text_of(job)[:-1], encode(key.strip()))
         call = _Call(text, Future(), deadline)
         try:
@@ -83,6 +91,7 @@ class Sharing:
         return True
 
     def _send_next(self, line: _Line, waiting: deque[_Call]) -> None:
+        """Send one request for a line, answer its callers, and start a sender for the rest."""
         with self._lock:
             calls = _take(waiting)
         try:
@@ -103,13 +112,15 @@ class Sharing:
                 return
             if self._lines.get(line) is waiting:
                 del self._lines[line]
-            while waiting:  # they must not wait for one time-out after another
+            # The node has failed, or no thread can start. Let the remaining callers go on alone, so
+            # that they do not wait here through one timeout after another.
+            while waiting:
                 for call in _take(waiting):
                     call.future.set_result([])
 
     def _send(self, calls: list[_Call], traceparent: str | None) -> tuple[list[Try], bool]:
         """Return the try of each call, and whether the node has answered."""
-        for node in self._transport.round():  # each node has its own limit
+        for node in self._transport.round():  # each node has its own rate limit
             tries, is_healthy = self._send_to(node, calls, traceparent)
             if not _is_throttled(tries[0]):
                 return tries, is_healthy
@@ -138,7 +149,7 @@ class Sharing:
 
 
 def _take(waiting: deque[_Call]) -> list[_Call]:
-    """Take the calls of one request. Those that were cancelled are not sent."""
+    """Take as many calls from the line as fit into one request, and drop the cancelled calls."""
     calls: list[_Call] = []
     size = 0
     while waiting and len(calls) < BATCH_JOBS and size < BATCH_BYTES - _MAX_SHARED:
@@ -154,6 +165,7 @@ def _is_throttled(one: Try) -> bool:
 
 
 def _try_of(node: Node, line: dict[str, Any]) -> Try:
+    """Read the answer for one job. An empty list means that the job was certainly not stored."""
     if "error" not in line:
         return line
     status = line.get("status", 500)

@@ -1,4 +1,12 @@
-"""Converts the arguments and the result of a task by its annotations, and checks them."""
+"""Translates between the calls of a task's function and the payloads of its jobs.
+
+For `def resize(file: str, at: date)`, the call `resize.enqueue("a.jpg", at=day)` becomes the
+payload `{"file": "a.jpg", "at": "2030-01-02"}`. The worker converts that payload back by the
+annotations, and a caller who waits converts the result in the same way.
+
+The arguments are checked at the enqueue, so that a mistake raises an error in the caller instead of
+making a dead job later. An argument that would merely arrive as another type gives one warning.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +32,10 @@ _AT_RUN_TIME = "its module must have the names in its annotations at run time"
 
 
 class Signature:
-    """It reads an annotation at its first use, because that may name a class that comes later."""
+    """The parameters and the result type of one task.
+
+    Each annotation is read at its first use, because it may name a class that is defined later.
+    """
 
     def __init__(self, fn: Callable[..., Any], kind: str) -> None:
         self._fn = fn
@@ -44,7 +55,7 @@ class Signature:
         self._warned: set[str] = set()
 
     def payload(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
-        """Name the arguments of a call, and check them."""
+        """Return the payload for the arguments of a call, after checking each argument."""
         payload = self._bind(args, kwargs)
         for name, value in payload.items():
             if not (type(value) is self._hints.get(name) and is_plain(value)):
@@ -52,7 +63,7 @@ class Signature:
         return payload
 
     def _bind(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
-        """The names have the order of the parameters, so equal calls have equal payloads."""
+        """Name the arguments, in the order of the parameters, so equal calls give equal JSON."""
         given = dict(zip(self._positional, args, strict=False), **kwargs)
         has_all = len(given) == len(args) + len(kwargs)
         if has_all and self._required <= given.keys() <= self._named.keys():  # `bind` is slow
@@ -66,7 +77,7 @@ class Signature:
         return payload
 
     def check_payload(self, payload: Any) -> None:
-        """Check a payload that may not come from `payload`."""
+        """Check a payload that the user may have built by hand."""
         fields = payload
         if not isinstance(payload, dict):
             refuse_loss_in_json(f"task {self._kind}: the payload", payload)
@@ -76,7 +87,7 @@ class Signature:
         self.payload((), fields or {})
 
     def warn_of_payload(self, payload: Any) -> None:
-        """Like `check_payload`, but one that does not fit may be meant for another program."""
+        """Like `check_payload`, but only warn of a misfit: the job may be for another program."""
         try:
             self.check_payload(payload)
         except LostData:
@@ -92,7 +103,7 @@ class Signature:
             change = change_without_loss(where, value, self._decoder(parameter))
         except LostData:
             raise
-        except NameError as error:  # the worker may have the name
+        except NameError as error:  # the name may still exist in the worker
             refuse_loss_in_json(where, value)
             change = f"it cannot be checked: {error}; {_AT_RUN_TIME}"
         except Exception as error:
@@ -106,7 +117,7 @@ class Signature:
             self._warned.add(parameter)
 
     def check_result(self, result: Any) -> None:
-        """Log once that a result will not arrive as it is. Its job has done its work."""
+        """Log once if a result will not arrive as it is. The job is done, so it must not fail."""
         if _RESULT in self._warned:
             return
         try:
@@ -182,6 +193,7 @@ def _unknown_argument(value: Any) -> Any:
 
 
 def refusal(where: str, value: Any, error: Exception) -> Exception:
+    """Return the error for a value that cannot be encoded, or does not fit its annotation."""
     try:
         encode(value)
     except ValueError as cause:

@@ -1,7 +1,11 @@
-"""Some supervisors send SIGTERM to all processes of a worker, and so end the programs of its jobs.
+"""Keeps a job from failing because a shutdown has killed a program that its handler started.
 
-Such a job returns as in any planned stop. The signal may reach its program before the worker, so
-its failure waits a moment for the stop.
+Some supervisors, such as systemd, send SIGTERM to all processes of a worker. If a handler is
+running ffmpeg, ffmpeg dies and the handler raises an error. But the job is not at fault, so it
+should return to its queue without spending an attempt, as in any planned stop.
+
+The signal may reach the program before it reaches the worker. So after such an error, the attempt
+waits up to 1 s to see whether the worker stops too.
 """
 
 from __future__ import annotations
@@ -16,9 +20,9 @@ from ._errors import members_of
 from ._job import Job, Snooze
 
 RETURN_CODES = (-15, 143)
-"""Of a program that has died of SIGTERM, and of a shell whose program has."""
+"""The return codes of a program that has died of SIGTERM, and of a shell whose program has."""
 
-_WAIT = 1.0
+_WAIT = 1.0  # seconds to wait for the stop of the worker
 _EXIT_WAIT = 0.2  # the output of a program ends a moment before the program
 _LOOK_EVERY = 0.02
 _MOST_CAUSES = 5
@@ -43,7 +47,7 @@ async def ais_from_stop(job: Job, error: BaseException) -> bool:
 
 
 def _may_return(job: Job, error: BaseException) -> bool:
-    """A job with one attempt must not start again."""
+    """Return whether the job may go back to its queue. A job with one attempt must not."""
     return not (isinstance(error, Snooze) or job._stop or job._is_test or job.max_attempts == 1)
 
 
@@ -66,6 +70,10 @@ def _names_sigterm(error: BaseException | None, depth: int = 0) -> bool:
 
 
 def _pauses(job: Job, error: BaseException) -> Iterator[float]:
+    """Yield the times to sleep: until the program has exited, and then until the worker stops.
+
+    The caller sleeps, so that the same logic serves threads and asyncio.
+    """
     began = time.monotonic()
     while job._has_terminated_program() is None and time.monotonic() < began + _EXIT_WAIT:
         yield _LOOK_EVERY

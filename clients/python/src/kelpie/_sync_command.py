@@ -1,4 +1,8 @@
-"""The command `schedules sync`, for `python -m kelpie` and for Django."""
+"""The command with which a deploy stores an app's declared schedules in Kelpie.
+
+`python -m kelpie schedules sync` and Django's `manage.py kelpie_schedules sync` share the options,
+the output and the exit codes that are defined here. The sync itself is in _schedules.py.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +22,7 @@ DESCRIPTION = "Set the schedules that the code declares, and remove the other on
 
 
 class SyncError(Exception):
-    """A failure that needs no stack."""
+    """A failure that the command prints as one message, without a traceback."""
 
     def __init__(self, message: str, exit_code: int) -> None:
         super().__init__(message)

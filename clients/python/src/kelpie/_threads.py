@@ -1,4 +1,10 @@
-"""Runs blocking calls for asyncio, in threads that the application does not share."""
+"""Thread pools that let asyncio code use the blocking HTTP client.
+
+The package has only one HTTP client, and it blocks. So async calls such as `aenqueue` run it in a
+thread. They do not use asyncio's default pool, which the application may have filled with its own
+work. Short calls, shared enqueues and long waits each have their own pool, so that a thousand waits
+for results never hold up an enqueue.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +20,7 @@ T = TypeVar("T")
 
 @cache
 def _pool(name: str, size: int, pid: int) -> ThreadPoolExecutor:
-    """A pool starts its threads on demand. A forked process has none of them, and gets its own."""
+    """Return a pool. `pid` is part of the cache key, because a fork does not copy threads."""
     return ThreadPoolExecutor(size, f"kelpie-{name}")
 
 
@@ -23,7 +29,7 @@ async def in_thread(call: Callable[[], T]) -> T:
 
 
 def start_sender(send: Callable[..., None], *arguments: object) -> bool:
-    """Return False if no thread can start, as during the exit of the interpreter."""
+    """Start a sender for _sharing.py. Return False if no thread can start, as during exit."""
     try:
         _pool("send", 32, os.getpid()).submit(send, *arguments)
     except RuntimeError:
@@ -39,7 +45,7 @@ async def each_in_thread(pages: Iterator[list[T]]) -> AsyncIterator[T]:
 
 
 def start_in_wait_thread(call: Callable[[], T]) -> Future[T]:
-    """Waits have their own pool, so that they never hold up an enqueue."""
+    """Start a call that may block for a long time."""
     return _pool("wait", 1000, os.getpid()).submit(call)
 
 

@@ -1,4 +1,10 @@
-"""Passes trace context on. It uses OpenTelemetry only if the application has imported it."""
+"""Connects the trace of a job to the trace of the code that has enqueued it.
+
+An enqueue stores the current span as a W3C `traceparent` with the job, and the worker makes that
+the parent of the handler's spans. OpenTelemetry is used only if the application has imported it, so
+the package does not depend on it. Without it, a job still passes its own `traceparent` on to the
+jobs that it enqueues.
+"""
 
 from __future__ import annotations
 
@@ -35,7 +41,7 @@ def current_traceparent() -> str | None:
 
 @contextlib.contextmanager
 def parent_span(traceparent: str) -> Iterator[None]:
-    """Make new spans children of `traceparent`. It needs `is_traced`."""
+    """Make new spans children of `traceparent`. Call it only if `is_traced` returns True."""
     with contextlib.ExitStack() as stack:
         with _optional():
             context = importlib.import_module("opentelemetry.context")
@@ -46,7 +52,7 @@ def parent_span(traceparent: str) -> Iterator[None]:
 
 @contextlib.contextmanager
 def _optional() -> Iterator[None]:
-    """An error of tracing must fail neither an enqueue nor a job."""
+    """Log and swallow an error of tracing, because it must fail neither an enqueue nor a job."""
     try:
         yield
     except Exception:

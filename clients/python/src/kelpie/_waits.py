@@ -1,4 +1,10 @@
-"""Waits for another job or a flow, which a handler may make too."""
+"""Handles the case that a handler itself waits for another job or for a flow.
+
+Such a wait has two dangers. If the worker stops the handler, as after a timeout, the blocked HTTP
+call must end too. And if the awaited job needs the same worker, all of the worker's slots can fill
+with waiting handlers, so that no job runs. The first case is handled here, and the second gets a
+warning.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,10 @@
-"""An attempt of a recorded job, from its lease to its outcome."""
+"""Plays the node's part for one attempt of a job in `kelpie.testing.Recorder`.
+
+A Recorder runs tasks without any server, and keeps each job in memory as a RecordedJob. The handler
+still runs through the real code in kelpie/_attempt.py. `new_attempt` builds the Job that a node
+would have handed out. `Attempt` stores what the handler saves, logs and writes. `settle_all`
+applies the outcome to the RecordedJob, by the rules of a node.
+"""
 
 from __future__ import annotations
 
@@ -20,14 +26,14 @@ from .recorded import RecordedJob
 
 
 class Attempt(Job):
-    """Answers in place of POST /v1/lease/saved."""
+    """The Job that a handler gets in a Recorder. It saves its values in the RecordedJob."""
 
     _is_test = True
     recorded: RecordedJob
-    saves_left = math.inf
-    counts: bool  # if it completes
-    must_repeat = False
-    dropped: set[str] | None = None
+    saves_left = math.inf  # until `drain(interrupt_at=...)` interrupts the job
+    counts: bool  # False for the first run of `twice`, whose completion is thrown away
+    must_repeat = False  # the run has completed without counting, so the job runs again
+    dropped: set[str] | None = None  # with `twice`: the names whose first save was lost on purpose
     is_lost = False  # it is stale or a save was dropped, so nothing more of this run counts
 
     def _new_resume(self) -> Resume:
@@ -43,6 +49,7 @@ class Attempt(Job):
         return self.saves_left <= 0 and self.max_attempts != 1
 
     def _answer(self, request: dict[str, Any]) -> Record:
+        """Load the saved values or save one value, in place of POST /v1/lease/saved."""
         job = self.recorded
         if job.state == "cancelled":
             return {"status": "cancelled"}
@@ -69,13 +76,14 @@ def _within_limits(values: dict[str, Any], others: dict[str, Any]) -> dict[str, 
 
 
 def deliver(job: RecordedJob, name: str, value: Any) -> None:
+    """Give the job a signal, and wake the job if it waits for that signal."""
     job.signals = _within_limits(job.signals | {name: value}, job.saved)
     if job.waits_for == name:
         job.state, job.waits_for = "waiting", None
 
 
 def attempts_of(recorded: RecordedJob, handler: Handler) -> int:
-    """As at a node, the task gives the options that the enqueue has not chosen."""
+    """Return the job's `max_attempts`. As at a node, the enqueue's option beats the task's."""
     return int((handler.fields | recorded.options).get("max_attempts", 3))
 
 
@@ -126,7 +134,7 @@ def new_attempt(recorded: RecordedJob, handler: Handler, fence: int) -> Attempt:
 
 
 def settle_all(jobs: list[Attempt], outcomes: list[Outcome], raise_errors: bool) -> None:
-    """Settle each job before the first error is raised."""
+    """Record the outcome of every job, and only then raise the first error."""
     errors = []
     for job, outcome in zip(jobs, outcomes, strict=True):
         try:

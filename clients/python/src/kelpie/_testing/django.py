@@ -1,4 +1,11 @@
-"""What Jobs does in a Django project. Import it only if Django is set up."""
+"""Makes `kelpie.testing.Jobs` work inside a Django test. Import it only if Django is set up.
+
+Django wraps a test in a transaction that is never committed. So `on_commit` callbacks would never
+run, no relay would see the rows of the outbox table, and `enqueue_on_commit` would make no job.
+`Database` pretends that the commit has happened: it runs those callbacks, and reads the rows
+through the test's own connection. `run` lets tasks use that connection too, so that they see the
+test's data.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +35,7 @@ def project_app() -> App | None:
 
 
 def run(work: Callable[[Call], Coroutine[Any, Any, Any]]) -> Any:
-    """Inside of async_to_sync, the queries of async tasks use the connection of this thread."""
+    """Run a coroutine so that even the queries of async tasks use this thread's connection."""
 
     async def main() -> Any:
         return await work(call)
@@ -63,12 +70,15 @@ def _relay(ignored: set[str]) -> Relay | None:
 
 
 def _is_in_own_transaction(connection: Any) -> bool:
-    """The transaction around a test stands for none. Any other one may still be rolled back."""
+    """Return whether the code under test has a transaction open, which may still roll back.
+
+    The transaction that Django opens around the test does not count.
+    """
     return not all(block._from_testcase for block in connection.atomic_blocks)
 
 
 def _is_allowed(connection: Any) -> bool:
-    """pytest-django and SimpleTestCase refuse the queries of a test without a database."""
+    """Return whether the test may query. pytest-django and SimpleTestCase can forbid that."""
     try:
         connection.cursor().close()
     except (RuntimeError, AssertionError) as error:
@@ -87,6 +97,7 @@ class Database:
 
     @contextmanager
     def watch(self) -> Iterator[None]:
+        """Note the callbacks of `on_commit` within the block, and ignore older outbox rows."""
         if relay := _relay(set()):  # Django empties only the tables of models after a test
             rows = relay.query(f"SELECT uuid FROM {relay.outbox._table}")
             self._old_rows = {str(row[0]) for row in rows}
@@ -100,7 +111,7 @@ class Database:
                 del connection.on_commit
 
     def _add(self, on_commit: Callable[..., None], func: Any, robust: bool = False) -> None:
-        """Let it run only once, also if the test uses captureOnCommitCallbacks."""
+        """Register a callback so that it runs only once, even with captureOnCommitCallbacks."""
 
         @functools.wraps(func)
         def once() -> None:
@@ -125,6 +136,6 @@ class Database:
         return _relay(self._old_rows)
 
     def _next(self, connection: Any) -> Any:
-        """A rollback removes its callbacks from this list."""
+        """Return the next due callback from Django's list, which omits rolled-back callbacks."""
         ours = (one for one in connection.run_on_commit if inspect.isfunction(one[1]))
         return next((one for one in ours if one[1] in self._due), None)

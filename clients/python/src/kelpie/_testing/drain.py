@@ -1,4 +1,14 @@
-"""One drain: a pull worker with one slot, which skips the waits between attempts."""
+"""Runs the waiting jobs of a test server inside the test's process, for `Jobs.drain`.
+
+A real worker runs handlers in child processes, where a test's mocks and its database transaction do
+not apply. So a drain is a tiny worker of its own: it leases one job from the test server, runs the
+handler here, reports the outcome, and repeats until no job is left. What each job did is kept in a
+RecordedJob, for the test's assertions.
+
+A test should not sleep, so retries follow at once, and delayed jobs are made due. But a job that
+snoozes waits for the next drain. If the server hands it out again, the drain *parks* it: it holds
+the lease until the drain ends.
+"""
 
 from __future__ import annotations
 
@@ -51,6 +61,8 @@ def _update(found: RecordedJob, job: Record) -> None:
 
 
 class _Attempt(Job):
+    """The Job that a handler gets in a drain. Its output also goes to the RecordedJob."""
+
     _is_test = True
     node: TestNode
     found: RecordedJob
@@ -69,6 +81,8 @@ class _Attempt(Job):
 
 
 class Drain:
+    """One call of `drain`. `flush` turns pending outbox rows and `on_commit` calls into jobs."""
+
     def __init__(self, app: App, node: TestNode, flush: Callable[[], Awaitable[None]]) -> None:
         self.ran: list[RecordedJob] = []
         self._open: dict[tuple[str, str], RecordedJob] = {}  # the unfinished jobs in `ran`
@@ -76,9 +90,11 @@ class Drain:
         self._node = node
         self._api = LeaseAPI(node.transport, 3 * PATIENCE)
         self._flush = flush
-        self._kinds: dict[str, set[str]] = {}  # of the open jobs that the app can run, by queue
+        # by queue: the kinds of unfinished jobs that have a task
+        self._kinds: dict[str, set[str]] = {}
         self._snoozed: set[tuple[str, str]] = set()
-        self._parked: list[str] = []  # the leases of snoozed jobs that have come back
+        # leases that are held without running, and released at the end
+        self._parked: list[str] = []
 
     async def run(self, call: Call, limit: int) -> None:
         hooks = self._app._hooks
@@ -119,6 +135,7 @@ class Drain:
         return len(jobs)
 
     async def _next(self) -> Record | None:
+        """Lease the next job. If there is none, look for new queues and delayed jobs once more."""
         if job := self._poll():
             return job
         jobs = await self._look(is_first=False)
@@ -129,10 +146,10 @@ class Drain:
         return None
 
     async def _look(self, *, is_first: bool) -> list[Record]:
-        """Find the queues to poll, and end delays.
+        """Find the queues to poll, make delayed jobs due, and return all unfinished jobs.
 
-        A job that a handler delays waits for the next drain, or a task that repeats itself would
-        never let this one end.
+        A job that a handler enqueues with a delay waits for the next drain. Otherwise a task that
+        enqueues itself again would never let this drain end.
         """
         await self._flush()
         jobs, self._kinds = self._node.open_jobs(), {}
@@ -161,6 +178,7 @@ class Drain:
         return []
 
     def _begin(self, fields: Record) -> Job:
+        """Return the Job for a leased attempt, and start to record the job if it is new."""
         key = _key(fields)
         if key not in self._open:  # an id can be used again after its job has ended
             self._open[key] = recorded(self._node.read(*key))
@@ -184,6 +202,7 @@ class Drain:
         return job
 
     def _end(self, job: Job, outcome: Outcome) -> None:
+        """Report the outcome to the server, and copy the job's new state into its record."""
         key, lease = _key(job._fields), job._fields["lease"]
         if isinstance(outcome.error, KeyboardInterrupt | asyncio.CancelledError):
             self._parked.append(lease)

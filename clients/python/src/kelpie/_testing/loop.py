@@ -1,4 +1,9 @@
-"""Runs a coroutine in this thread, and lets it call blocking code while its loop stands still."""
+"""Lets a test run both async and `def` handlers in its own thread.
+
+A drain is a coroutine, because some handlers are async. But in a worker, a `def` handler sees no
+running event loop, and may call `asyncio.run`. To give it the same conditions in a test, `run`
+stops the loop, calls the handler, and then lets the loop go on.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +17,7 @@ from .relay import Call
 
 
 def run(work: Callable[[Call], Coroutine[Any, Any, Any]]) -> Any:
-    """A plain handler then sees no running loop, as in a worker, and may start one."""
+    """Run `work` on a new loop. It gets a function that calls blocking code outside the loop."""
     calls: list[tuple[Callable[[], Any], contextvars.Context, asyncio.Future[Any]]] = []
 
     async def call(fn: Callable[[], Any]) -> Any:
@@ -35,12 +40,12 @@ def run(work: Callable[[Call], Coroutine[Any, Any, Any]]) -> Any:
         finally:
             _cancel_tasks(loop)
             if not task.cancelled():
-                task.exception()  # or asyncio would log a KeyboardInterrupt that has passed here
+                task.exception()  # otherwise asyncio logs a KeyboardInterrupt as never retrieved
         return task.result()
 
 
 def _cancel_tasks(loop: asyncio.AbstractEventLoop) -> None:
-    """Handlers may have left some."""
+    """Cancel the asyncio tasks that handlers have left behind, and wait for their end."""
     for task in asyncio.all_tasks(loop):
         task.cancel()
     while asyncio.all_tasks(loop):

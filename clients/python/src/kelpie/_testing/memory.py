@@ -1,4 +1,10 @@
-"""Answers the calls of an app in place of the nodes."""
+"""Answers the calls of an App from memory, while a test uses `kelpie.testing.Recorder`.
+
+`Memory` takes the place of the HTTP client, so the code under test can enqueue, cancel, edit or
+signal jobs without a server. Each call reads or changes the Recorder's list of jobs, and raises the
+errors that a node would raise. Flows and schedules are only recorded. Calls that need a real node
+raise an error that points to `kelpie.testing.Jobs`.
+"""
 
 from __future__ import annotations
 
@@ -36,7 +42,9 @@ class Memory:
     def _store(self, job: Request[Any], batch_key: str | None) -> Record:
         recorder, options = self._recorder, json.loads(job.body)
         key = job.idempotency_key or batch_key
-        if recorder._twice or recorder._overlap:  # these are how a handler enqueues only once
+        # When handlers run twice on purpose, ids and idempotency keys must reject a second job,
+        # because they are how a handler avoids enqueueing it twice.
+        if recorder._twice or recorder._overlap:
             if job.id and any((old.queue, old.id) == (job.queue, job.id) for old in recorder.jobs):
                 raise JobExists(f"job {job.id} exists", 409)
             if key and (job.queue, key) in recorder._keys:
@@ -186,7 +194,8 @@ class Memory:
         for job in self._recorder.jobs:
             if (job.queue, job.id) == (queue, id):
                 return job
-        for job in reversed(self._recorder.jobs):  # a call follows a job that has moved
+        # a handle still finds a job that an edit has moved
+        for job in reversed(self._recorder.jobs):
             if job.id == id and queue in job._old_queues:
                 return job
         raise JobGone(f"no such job: {id}")
@@ -204,7 +213,7 @@ def _has_payload(changes: dict[str, Any]) -> bool:
 
 
 def _changed(job: RecordedJob, changes: dict[str, Any]) -> RecordedJob:
-    """Return a new job with the content of this one after the changes."""
+    """Return a copy of the job with the changes applied, and with a new id."""
     options = dict(job.options)
     if "set_priority" in changes:
         options["priority"] = changes["set_priority"]

@@ -1,4 +1,10 @@
-"""The calls of a test to its server."""
+"""The HTTP client with which `kelpie.testing.Jobs` talks to its test server.
+
+It differs from the normal client because no worker runs beside a test: a wait for a result fails at
+once instead of hanging. It also lists the unfinished jobs for a drain. The server starts the next
+step of a flow a moment after a job has ended, so that listing first waits for the flows to catch
+up. Otherwise a drain would end too early.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +22,7 @@ from .server import PATIENCE
 
 
 class TestNode(Client):
-    """The Backend of an app while it has Jobs."""
+    """The Backend of an App inside a `with Jobs(app)` block."""
 
     def __init__(self, api: str) -> None:
         super().__init__(Settings(api, "", None, request_timeout=PATIENCE, retry_for=0))
@@ -73,9 +79,10 @@ class TestNode(Client):
 
 
 def _is_at_rest(flow: Record, present: Counter[Any]) -> bool:
-    """Whether a running flow waits only for jobs that are in their queues.
+    """Return whether a running flow waits only for jobs that are already in their queues.
 
-    The server acts on the end of a job a moment later. Until then the counts differ.
+    `present` counts those jobs by flow and step. The server updates a flow a moment after one of
+    its jobs has ended, and until then the flow's own counts differ from `present`.
     """
     running = [step for step in flow["steps"] if step["state"] == "running"]
     is_open = {step["step"] for step in flow["steps"] if step["state"] in ("blocked", "running")}

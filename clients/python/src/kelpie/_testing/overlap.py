@@ -1,4 +1,10 @@
-"""Runs two attempts of one job at the same time."""
+"""Runs two attempts of one job at the same time, for `Recorder.drain(overlap=True)`.
+
+In production, a job can be given to a second worker while its first attempt still runs. A handler
+that checks "is the mail sent?" and then sends it would send it twice. A test finds that mistake
+only if both attempts check before either of them sends. So this module keeps the two threads of a
+`def` handler in step.
+"""
 
 from __future__ import annotations
 
@@ -16,14 +22,14 @@ from .._job import Job
 from .._task import Handler
 from .._threads import in_wait_thread
 
-_PAUSE = 0.002  # seconds; a call that takes so long counts as a pause
-_MAX_PAUSES = 10  # at which the threads meet
+_PAUSE = 0.002  # seconds; a call into C code that takes this long, such as I/O, counts as a pause
+_MAX_PAUSES = 10  # the threads wait for each other only at their first pauses
 _START_PATIENCE = 1.0
 _PATIENCE = 0.2  # the other thread may wait for a lock that this one holds
 
 
 async def run_together(hooks: Hooks, handler: Handler, job: Job, stale: Job) -> Outcome:
-    """Return the outcome of `job` when both have ended."""
+    """Run both attempts, and return the outcome of `job` when both have ended."""
     barrier = threading.Barrier(2)
 
     async def in_thread(call: Callable[[], Outcome]) -> Outcome:
@@ -37,10 +43,10 @@ async def run_together(hooks: Hooks, handler: Handler, job: Job, stale: Job) -> 
 
 
 class _Pace:
-    """Lets a thread wait for the other one at its start, and after each of its first pauses.
+    """Makes a thread wait for the other thread at its start, and after each of its first pauses.
 
-    A common start is not enough. On a busy machine, one thread can look, pause and act before the
-    other one gets the CPU.
+    A common start is not enough. On a busy machine, one thread can check, pause and act before the
+    other thread gets the CPU. A profile function notices the pauses.
     """
 
     def __init__(self, barrier: threading.Barrier) -> None:

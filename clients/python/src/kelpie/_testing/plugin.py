@@ -1,4 +1,8 @@
-"""The fixtures for pytest, which loads this module by its entry point."""
+"""Gives pytest the fixture `kelpie_jobs`, with which a test runs its jobs on a test server.
+
+pytest finds this module through the package's entry point, so users need not import it. A Django
+project needs no further setup. Other projects override the fixture `kelpie_app`.
+"""
 
 from __future__ import annotations
 
@@ -29,6 +33,6 @@ def kelpie_jobs(request: pytest.FixtureRequest, kelpie_app: App) -> Iterator[Job
 
 @pytest.fixture(autouse=True)
 def _kelpie_jobs_first(request: pytest.FixtureRequest) -> None:
-    """Otherwise a fixture that comes earlier would enqueue at the real nodes."""
+    """Set up `kelpie_jobs` first, so that no earlier fixture enqueues at the real nodes."""
     if "kelpie_jobs" in request.fixturenames:
         request.getfixturevalue("kelpie_jobs")

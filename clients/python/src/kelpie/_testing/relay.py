@@ -1,4 +1,10 @@
-"""Turns outbox rows into jobs. It reads through the test, whose rows may never be committed."""
+"""Turns the rows of an outbox table into jobs during a test.
+
+With an outbox, an application writes its jobs as rows in its own database transaction, and a node's
+*relay* enqueues the committed rows. A test often never commits, so a real relay would see nothing.
+This relay reads the rows through the test's own connection, enqueues them at the test server, and
+deletes them.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +31,7 @@ Call: TypeAlias = Callable[[Callable[[], Any]], Awaitable[Any]]
 class Relay:
     outbox: Outbox
     query: Query
-    ignored: Container[str] = ()  # uuids
+    ignored: Container[str] = ()  # the uuids of rows that existed before the test
 
     async def flush(self, node: TestNode, call: Call) -> None:
         table = self.outbox._table
@@ -39,7 +45,7 @@ class Relay:
                     if job[2] not in full and str(job[0]) not in self.ignored:
                         _enqueue(node, _request(*job))
                         done.append(str(int(seq)))
-                except QueueFull:  # its rows wait
+                except QueueFull:  # leave all rows of this queue in the table
                     full.add(job[2])
                 except (APIError, ValueError, TypeError) as error:
                     raise KelpieError(f"row {seq} of {table} makes no job: {error}") from None
@@ -63,7 +69,7 @@ def _request(
     uuid: object, kind: str, queue: str, payload: str | None, options: str | None
 ) -> Request[Any]:
     fields = {"queue": queue, **(json.loads(options or "null") or {})}
-    if "unique" not in fields:  # the API refuses an id beside it
+    if "unique" not in fields:  # the API refuses a job with both `id` and `unique`
         fields.setdefault("id", str(uuid))
     if payload is not None:
         fields["payload_base64"] = base64.b64encode(payload.encode()).decode()

@@ -1,4 +1,9 @@
-"""The `kelpie dev` that the tests of one process share."""
+"""Starts the server for tests that use `kelpie.testing.Jobs`.
+
+The server is `kelpie dev`: a real node with a temporary Redis, here on a free port. All tests of a
+process share one server, so that only the first test waits for its start. Between tests, its Redis
+is emptied, so that each test begins without jobs.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +28,8 @@ PATIENCE = 120  # seconds; only a broken server takes so long
 _ARGUMENTS = "dev --json --stop-on-eof --workers off --http 127.0.0.1:0 --log-level error"
 _INSTALL = 'install the wheel kelpie-server, which is the extra "server" of kelpie-jobs'
 
-# The node keeps its own keys. Without them it would lose its session in the next test.
+# This Lua script empties Redis, except for the node's own keys. Without those, the node would lose
+# its session in the next test.
 _CLEAR = """
 local kept = " epoch format gossip markers meta nodes queues sessions sweeper "
 for _, key in ipairs(redis.call("KEYS", "*")) do
@@ -46,7 +52,7 @@ def find_binary() -> str:
 
 
 class Server:
-    """It ends with this process, also after a kill, since its standard input closes then."""
+    """A running `kelpie dev`. It exits when its stdin closes, so it never outlives the tests."""
 
     def __init__(self) -> None:
         self.users = 0
@@ -108,7 +114,10 @@ _servers: dict[int, Server] = {}  # by process id
 
 @contextlib.contextmanager
 def empty_server() -> Iterator[Server]:
-    """Nested uses share their jobs, so that a test can have several apps."""
+    """Yield this process's server, after starting or emptying it.
+
+    A nested use keeps the jobs, so that one test can have several apps.
+    """
     server = _servers.get(os.getpid())
     if not server or not server.is_running():
         server = _servers[os.getpid()] = Server()

@@ -1,4 +1,10 @@
-"""The three calls of a worker. Each tries every node once."""
+"""The three HTTP calls with which a worker's parent process gets and returns jobs.
+
+`poll` asks a node for jobs, `heartbeat` renews the leases of those jobs, and `settle` reports their
+outcomes. Each call tries every node once. If none answers, it raises NoNode, and loops.py decides
+when to try again. The calls also record what the worker needs to know of the nodes' health, such as
+whether Redis is unavailable.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +37,7 @@ T = TypeVar("T")
 
 log = logging.getLogger("kelpie")
 
-_WARN_EVERY = 10
+_WARN_EVERY = 10  # seconds between two warnings that no node is available
 _MAX_OTHER_KINDS = 100
 _STUCK_AFTER = 60  # seconds beyond the time-outs of a call
 _LEAVING = {"Kelpie-Leaving": "true"}
@@ -54,7 +60,7 @@ class Polled(NamedTuple):
 
 
 class LeaseAPI:
-    """Its calls raise NoNode, or an APIError if all nodes refuse."""
+    """Makes the calls. Each raises NoNode, or an APIError if all nodes refuse it."""
 
     def __init__(self, transport: Transport, lease: float, slots: int = 0) -> None:
         self._transport = transport
@@ -62,18 +68,18 @@ class LeaseAPI:
         self._timeout = transport.settings.request_timeout
         self._heartbeat_timeout = min(self._timeout, lease / 3)  # leaves time for other nodes
         self._heartbeat_failed = False
-        self._may_wait_at: list[Node] | None = None  # None before the first poll
+        self._may_wait_at: list[Node] | None = None  # where a poll may wait; None means anywhere
         self._warned_at = -math.inf
         self._other_kinds: set[str] = set()
         self._calls: dict[int, float] = {}  # when each thread began its call to a node
         self.trouble = "no node has answered yet"
         """Why the last call has failed, or empty."""
         self.redis_away_at = -math.inf
-        """When a node last said that Redis is away. Each lease begins anew when it is back."""
+        """When a node last said that Redis is unavailable. All leases restart when it is back."""
         self.is_behind_proxy = False
         """Whether the last poll has passed a proxy that names itself."""
         self.is_leaving = False
-        """Heartbeats say that the worker takes no more jobs, so that no job waits for it."""
+        """If set, heartbeats tell the nodes that this worker takes no more jobs."""
 
     def define(self, definitions: str) -> None:
         """Send this result of `definitions_header` with the following polls."""
@@ -82,9 +88,10 @@ class LeaseAPI:
             self._poll_headers["Kelpie-Definitions"] = definitions
 
     def poll(self, request: dict[str, Any], wait: float, interrupt: Interrupt) -> Polled:
-        """Wait only at the node that has answered the last poll.
+        """Ask for jobs, and let the node hold the request for up to `wait` seconds.
 
-        The machine of another node may be dead, and a poll without a wait notices that sooner.
+        Only the node that has answered the last poll may hold it. The machine of another node may
+        be dead, and a poll without a wait notices that sooner.
         """
 
         def send(node: Node) -> Polled:
@@ -120,13 +127,18 @@ class LeaseAPI:
         return self._round(send)
 
     def _name_other_kinds(self, kinds: list[str]) -> None:
-        """Log each kind once. It may be misspelt or renamed, or belong to another worker."""
+        """Log once for each kind that its jobs wait without a task in this worker.
+
+        That is not always a mistake: the kind may be misspelt, but may also be another worker's.
+        """
         for kind in kinds:
             if kind not in self._other_kinds and len(self._other_kinds) < _MAX_OTHER_KINDS:
                 self._other_kinds.add(kind)
                 log.info("jobs of kind %s wait, and this worker has no task for them", kind)
 
     def heartbeat(self, entries: list[bytes]) -> list[str]:
+        """Renew leases, and return the status of each, such as "ok", "cancelled" or "lost"."""
+
         def send(node: Node) -> list[str]:
             # If Redis hangs, a node says so just after the usual time. So wait longer after a
             # failure, or the worker would take all nodes for dead and stop its handlers.
@@ -143,7 +155,11 @@ class LeaseAPI:
         return self._round(send)
 
     def settle(self, entries: list[bytes], call: str = "") -> list[str]:
-        """With the id of a `call`, the entries are its failures, and a node counts them once."""
+        """Report outcomes, and return the status of each.
+
+        If the entries failed together in one call of a task with `many`, `call` is the id of that
+        call. The node then counts them as one failure.
+        """
         path, headers = "/v1/lease/settle", {"Kelpie-Call": call} if call else None
         return self._round(lambda node: _statuses(node, path, entries, self._timeout, headers))
 
@@ -207,7 +223,7 @@ def _statuses(
 
 
 def batches(entries: Iterable[tuple[T, bytes]]) -> Iterator[list[tuple[T, bytes]]]:
-    """Split entries into calls that a node accepts."""
+    """Split entries into requests that stay within a node's limits of count and size."""
     batch: list[tuple[T, bytes]] = []
     size = 1
     for entry in entries:
@@ -221,7 +237,11 @@ def batches(entries: Iterable[tuple[T, bytes]]) -> Iterator[list[tuple[T, bytes]
 
 
 def parse_jobs(answer: Answer) -> list[Any]:
-    """Parse the answer of a poll, so that a payload that Python cannot read spoils only its job."""
+    """Parse the answer to a poll, so that a payload that Python cannot read spoils only its job.
+
+    If the whole answer cannot be parsed, as with very deep nesting, it is split into jobs by
+    counting brackets. The bad job loses its payload, and later fails because of that.
+    """
     with contextlib.suppress(DecodeError):
         return answer.records(list)
     jobs, depth, start, payload_at = [], 0, 0, 0

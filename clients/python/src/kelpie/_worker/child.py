@@ -1,4 +1,10 @@
-"""The start of a child process."""
+"""The entry point of a child process, which is where a worker runs its handlers.
+
+Before the child loads the app and starts its Runner, it prepares for its own end. It gets its own
+process group, so that it can be killed together with all programs that its handlers start. It
+ignores SIGTERM and Ctrl-C, because the parent decides how to shut down. And it dies when the parent
+dies, since no heartbeats would then keep its jobs from running elsewhere too.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +24,11 @@ from .running import on_interrupt_signal, programs_of_running_job
 def main(
     setup: Setup, marks: Marks, pipe: Connection, lifeline: Connection, stacks: Connection
 ) -> None:
-    """Only the parent has the other end of `lifeline`. It reads `stacks` after a kill."""
+    """Run the child until the parent ends it.
+
+    `pipe` carries the messages of protocol.py. `lifeline` carries nothing, and closes when the
+    parent dies. `stacks` gets the stacks of all threads just before the parent kills this child.
+    """
     if hasattr(os, "setsid"):
         os.setsid()  # its programs are in its process group, and a terminal cannot stop them
         for connection in pipe, lifeline, stacks:
@@ -60,14 +70,15 @@ def _end_with_parent(lifeline: Connection) -> None:
 
 
 def _set_signals(stacks: Connection) -> None:
-    # systemd signals all processes, but only the parent decides. SIG_IGN would be inherited by
-    # the programs that handlers start.
+    # systemd signals all processes of a service, but only the parent may act on that. Use an empty
+    # handler, because the programs that handlers start would inherit SIG_IGN.
     for number in STOP_SIGNALS:
         signal.signal(number, _ignore)
     signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
     os.register_at_fork(after_in_child=_reset_signals)
     signal.signal(INTERRUPT_SIGNAL, on_interrupt_signal)
-    # The default action follows. Otherwise a handler could take its cut system call for a success.
+    # With `chain`, the signal kills the process after the dump. Otherwise a handler could mistake a
+    # system call that the signal has cut short for a success.
     faulthandler.register(STACKS_SIGNAL, stacks.fileno(), chain=True)
 
 

@@ -1,4 +1,8 @@
-"""The options and exit codes of a command that runs a worker."""
+"""Turns a command line into a running Worker, and its errors into exit codes.
+
+`python -m kelpie worker` and Django's `manage.py kelpie_worker` both use this module, so they have
+the same flags. The defaults of the numeric flags are read from the signature of Worker.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""The outcomes of attempts that the parent decides, because their handlers have not."""
+"""Builds the outcome of an attempt whose handler has not delivered one.
+
+Normally the child process reports how a handler has ended. But a handler may time out, be
+interrupted by a shutdown, or crash its process. The node must still learn what became of the job,
+so the parent writes the settlement (the JSON of the outcome) itself.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +18,10 @@ from .protocol import Failure
 log = logging.getLogger("kelpie")
 
 CRASHED = b'{"outcome":"crashed"'
-BEHIND_OLDER = b'{"outcome":"snoozed","after":"1000ms"}'  # a release would come back at once
+# For a job that could not start because an older attempt, or an earlier job of its ordered group,
+# still runs here. It is snoozed, because a released job would come back at once.
+BEHIND_OLDER = b'{"outcome":"snoozed","after":"1000ms"}'
+# The reasons for which a handler is stopped.
 CANCELLED = "the job was cancelled"
 TIME_IS_OVER = "the time for this attempt is over"
 WORKER_STOPS = "the worker stops"
@@ -22,7 +30,7 @@ WORKER_STOPS = "the worker stops"
 class Ending(NamedTuple):
     settlement: bytes
     failure: Failure | None = None
-    """For the error hooks."""
+    """The error to pass to the app's error hooks, if the attempt counts as failed."""
 
 
 def timed_out(lease: Lease) -> Ending:
@@ -35,7 +43,10 @@ def timed_out(lease: Lease) -> Ending:
 
 
 def interrupted(lease: Lease) -> Ending:
-    """A job that has started and may run only once must not return to its queue."""
+    """Return the ending of a job whose handler was stopped before its timeout.
+
+    The job goes back to its queue. But if it may run only once, it fails, because it has started.
+    """
     if lease.lost or lease.is_cancelled:
         return Ending(RELEASED)
     if not lease.once:

@@ -1,11 +1,17 @@
-"""Finds a child that keeps failing a kind that its siblings complete, and replaces it.
+"""Finds a child process that keeps failing jobs that the other children complete, and replaces it.
 
-A child that fails at once is always free, so it also gets most of a burst of bad jobs. To tell
-the two cases apart, it first rests, and its siblings get the next jobs. If it then fails again:
+A child can break without crashing, for example if a connection that it keeps has gone bad. It then
+fails each job at once, so it is always free and gets most of the new jobs. But a healthy child that
+meets a burst of bad jobs looks just the same.
 
-    a sibling has completed one of those jobs, and failed none since   it is replaced
-    the siblings are still busy with older jobs                        it is replaced on suspicion
-    the siblings fail too                                              it works on
+So after a child has failed 3 different jobs of one kind in a row, it *rests*: it gets no jobs for
+up to 3 s, and its siblings (the other children) get the next jobs. If it fails again after that,
+the siblings' results decide:
+
+- A sibling has completed one of those jobs, and failed none since. The child is replaced.
+- The siblings are still busy with older jobs. The child is replaced on suspicion, unless any child
+  was replaced in the last 10 minutes.
+- The siblings fail too. The jobs are to blame, and the child works on.
 """
 
 from __future__ import annotations
@@ -21,9 +27,9 @@ log = logging.getLogger("kelpie")
 _LEAST_ROW = 3  # failed jobs in a row, before a child is compared with its siblings
 _LONGEST_REST = 3.0  # seconds in which a failing child gets no jobs, while its siblings try
 _MINUTE = 60.0
-_LEAST_PER_MINUTE = 3  # replacements; each attempt of one job may break a child
+_LEAST_PER_MINUTE = 3  # replacements allowed; each attempt of one job may break another child
 _SUSPICION_EVERY = 600.0  # seconds after any replacement in which suspicion is not enough
-_KEPT_JOBS = 1000  # that a child has failed
+_KEPT_JOBS = 1000  # how many ids of failed jobs are remembered for each child
 _COMPLETED = b'{"outcome":"completed"'
 
 
@@ -34,7 +40,8 @@ class Comparison:
         self._children = children
         self._most_per_minute = max(processes, _LEAST_PER_MINUTE)
         self._replaced_at: list[float] = []
-        # For each kind that has failed: when a completion last ended a row of each length.
+        # For each kind that has failed: when a row of failures of each length last ended with a
+        # completed job.
         self._ended_rows: dict[str, dict[int, float]] = {}
 
     def choose(self, choices: list[Slots], lease: Lease) -> Slots | None:
@@ -44,7 +51,7 @@ class Comparison:
         return min(choices, key=lambda child: _rank(child, lease), default=None)
 
     def count(self, child: Slots, lease: Lease, now: float) -> None:
-        """Take the outcome of a lease that has left its child."""
+        """Count the outcome of a job for the child that has run it."""
         if lease.failure or not lease.settlement:
             return
         kind = lease.kind
@@ -62,6 +69,7 @@ class Comparison:
                 child.rests_for = ""
 
     def _rests_on(self, child: Slots, kind: str, now: float) -> bool:
+        """Return whether the rest goes on, because no sibling has completed a new job yet."""
         row, siblings = child.rows.get(kind), self._without_failure(kind)
         if not row or row.rested_at is None or now - row.rested_at > _LONGEST_REST:
             return False
@@ -83,13 +91,18 @@ class Comparison:
             self._judge(child, row, lease, now)
 
     def _limit(self, kind: str, now: float) -> int:
-        """Where many jobs are bad, healthy children have long rows too."""
+        """Return how many failures in a row make a child suspicious.
+
+        Where many jobs are bad, healthy children have long rows too. If a child has completed a job
+        after 4 failures within the last minute, the limit is 3 + 2 * 4 = 11.
+        """
         ended = self._ended_rows.get(kind, {})
         recent = {length: at for length, at in ended.items() if now - at < _MINUTE}
         self._ended_rows[kind] = recent
         return _LEAST_ROW + 2 * max(recent, default=0)
 
     def _judge(self, child: Slots, row: Row, lease: Lease, now: float) -> None:
+        """Let a child with too many failures rest. If it has rested already, maybe replace it."""
         kind, siblings = lease.kind, self._without_failure(lease.kind)
         if not siblings or (row.rested_at is not None and lease.arrived_at <= row.rested_at):
             return
@@ -108,7 +121,7 @@ class Comparison:
         return [one for one in self._children if not one.is_retired and kind not in one.rows]
 
     def _is_exception(self, siblings: list[Slots], kind: str) -> bool:
-        """Whether as many children run or complete the kind as fail it."""
+        """Return whether at least as many children run or complete this kind as fail it."""
         failing = sum(kind in one.rows and not one.is_retired for one in self._children)
         return sum(kind in one.completed or _runs(one, kind) for one in siblings) >= failing
 

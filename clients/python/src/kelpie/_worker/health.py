@@ -1,4 +1,9 @@
-"""Serves /livez and /readyz, as a node does. Only a worker that needs it imports it."""
+"""A small HTTP server with which Kubernetes or a load balancer checks on a worker.
+
+It serves the same two paths as a node. /livez always answers 200. /readyz answers 503 with a reason
+while the worker cannot take jobs, for example while it starts or reaches no node. The module is
+imported only by a worker that has a health address.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +30,10 @@ def parse_address(address: str) -> tuple[str, int]:
 
 @contextlib.contextmanager
 def serving(address: str, trouble: Callable[[], str]) -> Iterator[None]:
-    """`trouble` returns why the worker is not ready. Other threads call it."""
+    """Serve within the block. `trouble` returns why the worker is not ready, or an empty text.
+
+    It is called from the server's threads.
+    """
     with _Server(*parse_address(address), trouble) as server:
         log.info("serving /livez and /readyz on port %d", server.socket.getsockname()[1])
         threading.Thread(
@@ -54,7 +62,7 @@ class _Server(socketserver.ThreadingTCPServer):
         super().server_bind()
 
     def handle_error(self, *_: object) -> None:
-        """Load balancers often reset their connections."""
+        """Print nothing, because load balancers often reset their connections."""
 
 
 class _Handler(BaseHTTPRequestHandler):

@@ -1,4 +1,10 @@
-"""The three threads that talk to the nodes: polls, heartbeats and settlements."""
+"""The three threads of a worker's parent process that talk to the nodes.
+
+One thread polls for jobs whenever the ledger has room. One sends heartbeats, which renew the leases
+and carry the jobs' progress and log lines. One *settles* ended jobs, which means that it reports
+their outcomes. They are separate so that a poll that waits for jobs delays neither heartbeats nor
+outcomes. If no node answers, each thread keeps trying, and no outcome is dropped.
+"""
 
 from __future__ import annotations
 
@@ -23,19 +29,20 @@ from .threads import guarded_thread
 
 log = logging.getLogger("kelpie")
 
-_LINGER = 0.01  # how long outcomes may wait for others while the queue has a backlog
+_LINGER = 0.01  # seconds that outcomes may wait for others while the queue has a backlog
 _BURST_PAUSE = 0.05
-_MAX_WAIT = 5  # of a poll; a worker that stops may have to wait for its answer
+_MAX_WAIT = 5  # seconds that a node may hold a poll; a stopping worker may have to wait for it
 _HANG_UP_AFTER = 0.25
 _FREE_SLOT_EVERY = 0.05
 _RELEASES = (RELEASED, STOPPED)
 
 
 class Loops:
-    """`on_done` gets None when a burst is over, or the error that must end the worker.
+    """Runs the three threads.
 
-    With `is_watched`, polls do not wait for jobs until a node has answered, so that readiness is
-    known at once.
+    `on_done` gets None when a burst is over, or else the error that must end the worker.
+    `is_watched` means that systemd or a health check asks whether the worker is ready. Polls then
+    do not wait for jobs until a node has answered, so that readiness is known at once.
     """
 
     def __init__(
@@ -64,7 +71,7 @@ class Loops:
         self._on_done = on_done
         self._interrupt = Interrupt()
         self._closed = threading.Event()
-        self._skip_pause = threading.Event()  # between heartbeats
+        self._skip_pause = threading.Event()  # ends the pause between two heartbeats
         self._logs_in_flight = threading.Lock()  # a settlement must not overtake the log
         self._has_backlog = False
 
@@ -74,10 +81,11 @@ class Loops:
         self._thread(self._settle_forever)
 
     def stop_polling(self) -> None:
-        """Send no new poll. The open one still gets its answer, so that its jobs are released.
+        """Send no new poll. The open poll still gets its answer, so that its jobs are released.
 
-        A node answers at once if the sending side is closed. But a proxy may take that for an
-        abort and drop an answer with jobs. So this is done only on a quiet, direct connection.
+        A node answers a poll at once if the worker closes the sending side of the connection. But a
+        proxy may take that for an abort, and drop an answer that contains jobs. So the worker does
+        it only on a direct connection, and only if no answer has come for 250 ms.
         """
         self._interrupt.event.set()
         if not self._api.is_behind_proxy:
@@ -86,7 +94,7 @@ class Loops:
             hang_up.start()
 
     def announce_stop(self) -> None:
-        """Tell the nodes with a heartbeat at once, and with each later one."""
+        """Tell the nodes that the worker is leaving, in a heartbeat now and in all later ones."""
         self._api.is_leaving = True
         self._skip_pause.set()
 
@@ -150,7 +158,7 @@ class Loops:
     def _heartbeat_forever(self) -> None:
         began = time.monotonic()
         while True:
-            # The least pause lets a settlement take the lock between slow heartbeats.
+            # Always pause a little, so that a settlement can take the lock between slow heartbeats.
             if self._skip_pause.wait(max(began + self._interval - time.monotonic(), _LINGER)):
                 self._skip_pause.clear()
             if self._closed.is_set():
@@ -177,11 +185,13 @@ class Loops:
                 self._ledger.renew(answers, sent_at, time.monotonic())
 
     def _settle_forever(self) -> None:
+        # `left` holds the outcomes that no node has accepted. They are sent again in the next
+        # round.
         left: list[Lease] = []
         while not self._closed.is_set():
             linger = _LINGER if self._has_backlog else 0
             ended = left + self._ledger.take_ended() if left else self._ledger.await_ended(linger)
-            # On a Redis Cluster one queue can be away. It must not hold up the others.
+            # On a Redis Cluster, one queue can be unavailable. It must not hold up the others.
             by_queue: dict[str, list[Lease]] = {}
             for lease in ended:
                 by_queue.setdefault(lease.queue, []).append(lease)
@@ -196,6 +206,7 @@ class Loops:
                 self._closed.wait(pause)
 
     def _settle_queue(self, leases: list[Lease]) -> None:
+        """Report the outcomes of one queue, after the last log lines of their jobs."""
         if any(lease.has_log for lease in leases):
             with self._logs_in_flight:
                 self._send_heartbeats([lease for lease in leases if lease.log])
@@ -211,6 +222,11 @@ class Loops:
                 self._settle(batch)
 
     def _settle(self, batch: list[tuple[Lease, bytes]], *, is_last_try: bool = False) -> None:
+        """Send one batch of outcomes.
+
+        If the nodes refuse it, halve it until the bad outcome is alone, so that the other outcomes
+        arrive. Then report that job as dead.
+        """
         try:
             statuses = self._api.settle([text for _, text in batch], _failed_call(batch[0][0]))
         except (BadInput, TooLarge) as error:  # one entry spoils a call, or a proxy has a limit

@@ -1,4 +1,12 @@
-"""The messages of a child to its parent."""
+"""Collects what a child process has to tell its parent, and writes it to their pipe.
+
+Handlers in many threads produce outcomes, progress and log lines. A separate write for each would
+be slow with short jobs. So one thread sends everything that has gathered during its previous write
+as one message. What must not be held up by a handler that blocks the process is sent at once
+instead. protocol.py describes the messages.
+
+This has nothing to do with the outbox table in a user's database.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +22,7 @@ from .protocol import UNKNOWN_TIME, Notes, Outcomes, Reports
 
 
 class Outbox:
-    """Collects what handlers report while a message is on its way, and sends it as the next."""
+    """The unsent reports, notes and outcomes of one child. Any thread may add to it."""
 
     def __init__(self, pipe: Connection) -> None:
         self.mean_time = UNKNOWN_TIME
@@ -41,9 +49,11 @@ class Outbox:
         self._wake.put(None)
 
     def note_now(self, verb: str, argument: object) -> None:
-        """Like `note`, but the note has left the process before a handler can block that."""
+        """Like `note`, but wait until the note is sent, so that no handler can hold it up."""
         self.note(verb, argument)
-        start_in_wait_thread(self._flush).result()  # in this thread, a stop could tear the message
+        # Write from another thread, because a stop can raise an exception in this thread and cut
+        # the message in two.
+        start_in_wait_thread(self._flush).result()
 
     def add(self, cell: int, settlement: bytes | None) -> None:
         with self._lock:
@@ -58,6 +68,7 @@ class Outbox:
         self._flush()
 
     def send_forever(self) -> None:
+        # the first message tells the parent that the child is ready
         self._flush(even_if_empty=True)
         while True:
             self._wake.get()

@@ -1,8 +1,11 @@
-"""For --preload: a fork server of multiprocessing loads the app, and forks the children.
+"""Implements --preload: the app is imported once, and the children share that memory.
 
-The parent cannot fork them itself, because it has threads. The server can only be told to import
-a module, so it imports this one, which finds the app in the environment. For that, the package
-must be complete by then: no module may import this one at its top.
+The children must be forked from a process that has loaded the app. The parent cannot fork them
+itself, because it has threads. So the fork server of multiprocessing does it.
+
+That server can only be told to import a module. It imports this one, whose last lines find the
+app's name in an environment variable and load the app. The package kelpie must be fully imported by
+then, so no module may import this one at its top.
 """
 
 from __future__ import annotations
@@ -21,7 +24,7 @@ _VARIABLE = "_KELPIE_PRELOAD"
 
 
 def start_server(target: Target) -> None:
-    """Start the fork server, unless it runs."""
+    """Start the fork server, unless it is already running."""
     parent = spawn.get_preparation_data("kelpie")
     del parent["authkey"]
     multiprocessing.set_forkserver_preload([__name__])
@@ -38,7 +41,7 @@ def _load(text: str) -> None:
     start_method.reset()
     target.load()
     start_method.remember()
-    gc.freeze()  # a collection would write to all objects, and so copy their pages
+    gc.freeze()  # a garbage collection would write to all objects, and so unshare their pages
 
 
 if _VARIABLE in os.environ:

@@ -1,4 +1,10 @@
-"""The parent's side of a child process."""
+"""Starts one child process for the parent, exchanges messages with it, and kills it if needed.
+
+A child runs the user's handlers, so it can hang or die at any time, and the parent must never block
+on it. That is why each direction of the pipe has its own thread. Before a kill, the child is made
+to dump its stacks, so that the error of a timed-out job can show where its handler hung. child.py
+is the other side.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +35,7 @@ _DUMP_TIME = 1.0
 
 
 class Process:
-    """Starts a child, with a thread for each direction of its pipe."""
+    """The parent's handle on one child. Creating it starts the child."""
 
     def __init__(
         self,
@@ -53,7 +59,7 @@ class Process:
                 start_server(setup.target)
             self._process.start()
         self.pid: int = self._process.pid
-        self.stacks = ""  # of its handlers, after `kill`
+        self.stacks = ""  # where its handlers were; set by `kill`
         self._has_one_slot = setup.concurrency == 1
         self._programs: list[programs.Program] = []
         self._messages: SimpleQueue[tuple[str, Any] | None] = SimpleQueue()
@@ -65,11 +71,11 @@ class Process:
         self._writer.start()
 
     def send(self, verb: str, argument: object = None) -> None:
-        """It never blocks, even if the child does not read."""
+        """Queue a message for the child. This never blocks, even if the child does not read."""
         self._messages.put((verb, argument))
 
     def kill(self) -> None:
-        """Ask where its handlers are, which works without the GIL, and kill it."""
+        """Make the child dump its stacks, which works without the GIL, and then kill it."""
         if self.exit_code() is not None:
             return
         self._programs = programs.with_descendants([self.pid])[1:]  # some may have left its group
@@ -109,6 +115,7 @@ class Process:
             while message := self._messages.get():
                 self._pipe.send_bytes(marshal.dumps(message))
                 verb, argument = message
+                # A child that holds the GIL cannot read the message, but may react to a signal.
                 if verb == "stop" and self._has_one_slot and self.marks[argument[0]] > 0:
                     self._signal(INTERRUPT_SIGNAL)
 
@@ -126,7 +133,10 @@ class Process:
 
 @contextlib.contextmanager
 def _stop_signals_blocked() -> Iterator[None]:
-    """A child inherits the mask, so a Ctrl-C cannot hit it before it has set its handlers."""
+    """Block SIGTERM and SIGINT while a child starts.
+
+    The child inherits the mask, so a Ctrl-C cannot kill it before it has set its signal handlers.
+    """
     if not hasattr(signal, "pthread_sigmask"):
         yield
         return

@@ -1,4 +1,10 @@
-"""Finds and ends the programs that handlers have started. Only Linux shows their children too."""
+"""Finds and ends the programs (subprocesses) that handlers have started.
+
+When a job times out or is cancelled, a program such as ffmpeg would otherwise keep running, perhaps
+beside the job's next attempt. Such a program gets SIGTERM, and SIGKILL half a second later. On
+Linux, /proc also reveals the program's own descendants, so they are ended too. started.py decides
+which programs belong to which job.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +17,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import NamedTuple
 
-_PATIENCE = 0.5  # between SIGTERM and SIGKILL
+_PATIENCE = 0.5  # seconds between SIGTERM and SIGKILL
 _PYTHON = "/proc/self/exe"
 _KILL: int = getattr(signal, "SIGKILL", signal.SIGTERM)
 
@@ -19,13 +25,13 @@ _KILL: int = getattr(signal, "SIGKILL", signal.SIGTERM)
 class Program(NamedTuple):
     pid: int
     born: int | None
-    """In clock ticks. It tells a process from a later one with the same pid."""
+    """Its start time in clock ticks, which tells it from a later process with the same pid."""
 
 
 def of_thread(native_id: int | None, seconds: float) -> list[int]:
-    """Return the programs that a thread has started in the last seconds, by any means.
+    """Return the programs that a thread has started within the last `seconds`, by any means.
 
-    Python processes are left out. A multiprocessing.Pool hangs if others end its processes.
+    Python processes are left out, because a multiprocessing.Pool hangs if its processes are killed.
     """
     if sys.platform != "linux":
         return []
@@ -67,6 +73,7 @@ def end(programs: list[Program], group: int | None = None) -> None:
 
 
 def children(pid: str, thread: str) -> list[int]:
+    """Return the children of one thread of a process, or with "*" of all its threads."""
     found: list[int] = []
     with contextlib.suppress(OSError):  # a process can end at any time
         for path in Path(f"/proc/{pid}/task").glob(f"{thread}/children"):

@@ -1,27 +1,34 @@
-"""What the parent and a child tell each other.
+"""Defines what the worker's parent process and a child process tell each other.
 
-Messages go through a pipe, with marshal, which is quick and carries only plain values. They name
-a job by its cell, which is an index into the marks. The parent sends:
+They use two channels: messages through a pipe, and *marks* in shared memory. The marks exist
+because a handler that holds the GIL keeps its child from sending any message, and the parent must
+still know which jobs have started. The marks are an array of numbers. Each job that a child has
+gets one index in that array, called its *cell*, and messages name a job by its cell.
 
-    ("run", [Order])                  start these jobs as soon as slots are free
-    ("stop", (cell, reason))          the handler must end
-    ("interrupt", cell)               it is stuck: raise Stopped in it
-    ("ping", None)                    which handlers can still run?
-    ("retired", None)                 no more jobs come, so no list of a task with `many` must wait
-    ("drain", None), ("exit", None)   start no more jobs, and move jobs at a save; leave lifespans
+Messages are encoded with marshal, which is quick and carries only plain values. The parent sends:
 
-The child sends a Message. Its first one means that it is ready. Each job gets one outcome, also
-if the child does not start it. Only then may the parent use its cell again.
+    ("run", [Order])           start these jobs as soon as slots are free
+    ("stop", (cell, reason))   this handler must end
+    ("interrupt", cell)        this handler ignores its stop: raise Stopped in it
+    ("ping", None)             say which handlers can still run
+    ("retired", None)          no more jobs will come, so tasks with `many` need not wait for any
+    ("drain", None)            start no more jobs, and let running jobs yield at their next save
+    ("exit", None)             leave the app's lifespans, and exit
 
-The marks are numbers in shared memory, which the parent can read while a handler holds the GIL:
+The child sends a Message. Its first message means that it is ready. It sends one outcome for each
+job, even for a job that it does not start. Only then may the parent use that job's cell again.
+
+A job's mark is one of these:
 
     0    the job has not started
     t    its handler has started at the time t of time.monotonic()
     -t   it has completed without a result at the time t, and its outcome is on the way
 
-A child writes the mark, then reads the clock, and starts the job only if `start_by` has not
-passed. The parent reads the clock, then the mark. If the mark is 0 after `start_by`, the job can
-no longer start. So a job is started or given back, never both.
+The parent gives back a job that has not started by its time `start_by`. The child must not start
+that job at the same moment, and the order of their steps prevents that without a lock. The child
+writes the mark, then reads the clock, and starts the job only if `start_by` has not passed. The
+parent reads the clock, and then the mark. If the mark is 0 after `start_by`, the job can no longer
+start. So a job is either started or given back, never both.
 """
 
 from __future__ import annotations
@@ -40,16 +47,23 @@ Order: TypeAlias = tuple[int, float, bytes, Failure | None]
 
 Reports: TypeAlias = dict[str, tuple[Progress | None, list[str]]]  # by lease
 Notes: TypeAlias = list[tuple[str, Any]]
-"""("stack", (cell, text)) after a stop, ("alive", cells) after a ping, ("retire", why),
-("advanced", cell) when a suspect has saved a new value, ("renewed", (cell, lease, time)) when
-a save has started the timeout again, and ("call", cells) when a call of several jobs starts."""
+"""What else the child tells the parent:
+
+    ("stack", (cell, text))            where a handler was when it was told to stop
+    ("alive", cells)                   the answer to a ping
+    ("retire", why)                    this child should be replaced
+    ("advanced", cell)                 a suspect (a job that ran during crashes) saved a new value
+    ("renewed", (cell, lease, time))   a save has restarted the job's timeout
+    ("call", cells)                    these jobs share one call of a task with `many`
+"""
 Outcomes: TypeAlias = list[tuple[int, bytes | None]]
 Message: TypeAlias = tuple[Reports, Notes, Outcomes, float]
-"""The number is how long a handler takes on average."""
+"""The last item is the average duration of a handler, in seconds."""
 
 AHEAD_TIME = 0.02  # seconds of work that a child holds beyond its slots, if polls are quick
-MAX_AHEAD = 200
-# The assumed seconds of a handler. So about a dozen short jobs must end before a worker prefetches.
+MAX_AHEAD = 200  # the most jobs that a worker prefetches
+# The seconds that a handler is assumed to take before any has run. The average falls from there, so
+# about a dozen short jobs must end before a worker prefetches.
 UNKNOWN_TIME = 0.1
 
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM)

@@ -1,6 +1,12 @@
-"""The slots of a child. Plain handlers run in threads, and async ones on one event loop.
+"""The main loop of a child process: it takes jobs from the parent and runs their handlers.
 
-With one slot, plain handlers run in the main thread, where a signal can interrupt them.
+One thread reads the parent's messages (see protocol.py). A job starts as soon as one of the child's
+`concurrency` slots is free, and a finished job passes its slot straight to the next waiting job.
+`def` handlers run in threads, and async handlers share one event loop. Outcomes go back to the
+parent through outbox.py.
+
+With only one slot, `def` handlers run in the main thread, because only there can a signal interrupt
+a blocking call. The event loop then runs in another thread.
 """
 
 from __future__ import annotations
@@ -61,14 +67,14 @@ class Runner:
         )
         self._lists = ChildLists(setup.concurrency, app._hooks, self._host, self._stop_call)
         self._jobs: dict[int, RunningJob] = {}  # by cell
-        self._lock = threading.Lock()  # for the next two
+        self._lock = threading.Lock()  # guards `_waiting` and `_free`
         self._waiting: deque[RunningJob] = deque()
         self._free = setup.concurrency
         self._for_threads: SimpleQueue[Callable[[], object] | None] = SimpleQueue()
         self._tasks: set[asyncio.Task[None]] = set()  # the loop has only weak references
         self._unknown_kinds: set[str] = set()
         self._draining = False
-        self.spared: list[programs.Program] = []  # of stopped jobs; they end with the process
+        self.spared: list[programs.Program] = []  # left by stopped jobs; ended at the exit
 
     def run(self) -> None:
         """Run jobs until the parent says "exit"."""
@@ -98,7 +104,7 @@ class Runner:
         while True:
             try:
                 verb, argument = marshal.loads(self._pipe.recv_bytes())
-            except (EOFError, OSError):  # the parent is gone, and the leases with it
+            except (EOFError, OSError):  # the parent has died, so nobody renews the leases
                 if hasattr(os, "killpg"):
                     os.killpg(os.getpid(), signal.SIGKILL)
                 os._exit(1)
@@ -124,7 +130,11 @@ class Runner:
                 self._loop.call_soon_threadsafe(self._exit.set)
 
     def _stop(self, job: RunningJob, tell_handler: Callable[[], None]) -> None:
-        """The programs are found first: the handler may start others, or kill their parents."""
+        """Stop a handler, and end the programs that it has started.
+
+        The programs are listed first. Once the handler knows of the stop, it may start programs for
+        its clean-up, or kill a program and so hide that program's children.
+        """
         found: list[programs.Program] = []
         with _optional("find the programs", job):
             found = programs.with_descendants(self._programs_to_end(job))
@@ -140,6 +150,11 @@ class Runner:
         self._stop(stand_in, functools.partial(stand_in.stop, reason, is_alone=False))
 
     def _programs_to_end(self, job: RunningJob) -> set[int]:
+        """Return the programs to end now, for a job that is being stopped.
+
+        A program that the job has started but does not wait for, such as a browser, may serve other
+        jobs too. It is spared while other jobs run, and this process is replaced to get rid of it.
+        """
         own, shared = job.sort_programs()
         if not shared:
             return own
@@ -159,6 +174,10 @@ class Runner:
             self._outbox.note("retire", reason)
 
     def _note_alive(self, on_loop: bool) -> None:
+        """Answer a ping for the handlers in threads, or for those on the event loop.
+
+        The second answer is sent from the loop itself, so it is missing if the loop is blocked.
+        """
         jobs = self._jobs.copy()
         self._outbox.note("alive", [cell for cell in jobs if jobs[cell].on_loop == on_loop])
 
@@ -183,7 +202,10 @@ class Runner:
         self._hand_over(first)
 
     def _refuse(self, cell: int, kind: str) -> None:
-        """The poll has named no kinds, or the code has changed since."""
+        """Snooze a job of a kind that has no task here.
+
+        That happens if the poll has named no kinds, or if this child has loaded newer code.
+        """
         if kind not in self._unknown_kinds:
             self._unknown_kinds.add(kind)
             log.warning("this worker has no task of kind %s, and snoozes its jobs", kind)
@@ -204,6 +226,7 @@ class Runner:
         if is_wanted and monotonic() <= job.start_by:
             return True
         self._marks[job.cell] = 0
+        # This job did not get to run, so stop prefetching until jobs prove to be short again.
         self._outbox.mean_time = max(self._outbox.mean_time, UNKNOWN_TIME)
         del self._jobs[job.cell]
         self._outbox.add(job.cell, RELEASED)
@@ -218,8 +241,11 @@ class Runner:
         del self._jobs[job.cell]
         if self._max_memory and not self._draining and (used := _memory()) > self._max_memory:
             self._retire(f"it has {used >> 20} MiB of memory")
+        # The stop has ended the job's programs, so the handler's outcome cannot be trusted.
         if job.started and job.started.has_lost_some:
             settlement = None
+        # A mark tells the parent of a plain completion, so that outcome can wait for the next
+        # message. Any other outcome is written to the pipe now.
         if settlement is _COMPLETED and not outbox.reports:
             self._marks[job.cell] = -now
             outbox.add(job.cell, settlement)
@@ -227,6 +253,7 @@ class Runner:
             outbox.send(job.cell, settlement)
 
     def _pass_slot(self) -> RunningJob | None:
+        """Return the next waiting job, which takes over the caller's slot. Or free the slot."""
         with self._lock:
             if self._waiting:
                 return self._waiting.popleft()
@@ -238,7 +265,7 @@ class Runner:
             call()
 
     def _run_from(self, job: RunningJob | None) -> None:
-        """Run a job, and in its slot those that wait."""
+        """Run a job in this thread, and then the waiting jobs that take over its slot."""
         while job and not job.on_loop:
             if self._begin(job):
                 self._finish(job, self._run(job))
@@ -304,8 +331,13 @@ def _start(target: Callable[[], None]) -> None:
 
 
 def _crash(error: BaseException) -> None:
-    """A process that lacks one of its threads would stall. The parent replaces one that ends."""
-    if isinstance(error, Stopped):  # just after a stuck handler has ended; the process is retired
+    """End the process after an error in one of the worker's own threads or tasks.
+
+    Without that thread the process would stall. If it exits, the parent replaces it.
+    """
+    # A Stopped that was meant for a stuck handler can arrive just after that handler has ended. The
+    # process is being replaced anyway.
+    if isinstance(error, Stopped):
         return
     try:
         log.error("a process of the worker has failed", exc_info=error)
@@ -316,7 +348,7 @@ def _crash(error: BaseException) -> None:
 
 @contextlib.contextmanager
 def _optional(action: str, job: RunningJob) -> Iterator[None]:
-    """For a part of a stop that is not worth the other jobs of the process."""
+    """Only log an error in this part of a stop, because a crash would hit the other jobs too."""
     try:
         yield
     except Exception:

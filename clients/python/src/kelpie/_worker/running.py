@@ -1,4 +1,14 @@
-"""A job in a child, and the ways to end its handler."""
+"""The Job that a handler gets in a worker's child process, and the ways to stop that handler.
+
+Python cannot kill a thread, so a timeout or a cancel must reach the handler in another way.
+`RunningJob.stop` sets a flag that `job.check` and `job.sleep` notice. It also cancels an async
+handler, and interrupts a handler in the main thread with a signal if the process has only one slot.
+If the handler is still running after `stuck_after`, `RunningJob.interrupt` raises Stopped in its
+thread. The parent kills the process if that does not help either.
+
+RunningJob also implements the methods of Job that need a worker, such as saving values and writing
+output.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +34,7 @@ from .protocol import INTERRUPT_SIGNAL, Failure
 from .started import Started
 
 _LAST_SEND_AFTER_STOP = 0.25
-_READER_TIME = 1.0  # for the thread that reads the pipe, after a signal of the parent
+_READER_TIME = 1.0  # seconds that the parent's signal waits for its "stop" message to be read
 
 
 @dataclass
@@ -37,7 +47,7 @@ class Host:
     output: OutputSender
     grace: float
     queues: tuple[str, ...] = ()  # of the worker
-    stopped_at: float | None = None  # the whole worker, not only this process
+    stopped_at: float | None = None  # when the whole worker began to shut down
 
 
 class RunningJob(Job):
@@ -49,9 +59,9 @@ class RunningJob(Job):
     on_loop: bool
     started_at = 0.0
     task: asyncio.Task[None] | None = None  # of an async handler that has started
-    started: Started | None = None  # few jobs need it
-    unsent: Unsent | None = None  # the same
-    _renewed_at = 0.0  # as an age
+    started: Started | None = None  # its programs; made on first use, as few jobs have any
+    unsent: Unsent | None = None  # its output; also made on first use
+    _renewed_at = 0.0  # seconds after the start at which a save last restarted the timeout
     _is_stuck = False
     _is_signalled = False  # the next signal may raise Stopped
     _was_interrupted = False
@@ -60,6 +70,7 @@ class RunningJob(Job):
         return queue in self.host.queues
 
     def stack(self) -> str:
+        """Return where the handler is now, as the lines of a traceback."""
         stand_in = self._joined and self._joined.stand_in
         if isinstance(stand_in, RunningJob) and stand_in is not self:
             return stand_in.stack()
@@ -78,7 +89,11 @@ class RunningJob(Job):
             task.get_loop().call_soon_threadsafe(self._cancel, task)
 
     def interrupt(self) -> None:
-        """Raise Stopped in a handler that is stuck. A blocked call ends only in the main thread."""
+        """Raise Stopped in a handler that ignores its stop.
+
+        Only in the main thread does that also end a blocking call. Another thread gets the
+        exception when it next runs Python code.
+        """
         thread = self._thread
         self._is_stuck = True
         if thread is threading.main_thread() and INTERRUPT_SIGNAL:
@@ -90,7 +105,7 @@ class RunningJob(Job):
             ctypes.pythonapi.PyThreadState_SetAsyncExc(ident, error)
 
     def sort_programs(self) -> tuple[set[int], set[int]]:
-        """Return its own programs, and those that it has started and other jobs may use."""
+        """Return the pids of this job's own programs, and of those that other jobs may use too."""
         of_thread = []
         if (thread := self._thread) and not self.task:
             of_thread = programs.of_thread(thread.native_id, time.monotonic() - self.started_at)
@@ -101,7 +116,7 @@ class RunningJob(Job):
         return started
 
     def finish_output(self) -> None:
-        """Wait a moment until a node has the end of the output. It must precede the outcome."""
+        """Wait briefly until a node has stored all output, which must come before the outcome."""
         wait = _LAST_SEND_AFTER_STOP if self._stop else LAST_SEND_WAIT
         if self.unsent is not None and not self.host.output.finish(self.unsent, wait):
             self.log("warning: the end of the output could not be stored")
@@ -116,10 +131,12 @@ class RunningJob(Job):
         return Resume(self, self.host.call_saved)
 
     def _advance(self) -> None:
+        """Tell the parent that a suspect has saved a new value, so it may take another suspect."""
         if self._fields.get("suspect"):
             self.host.note("advanced", self.cell)
 
     def _renew(self, sent_at: float, deadline: str) -> None:
+        """Restart the timeout after a save, if half of it has passed, and tell the parent."""
         timing = self._timing()
         if timing.is_half_over and not self._is_halted:
             self._renewed_at = sent_at - self.started_at
@@ -143,6 +160,7 @@ class RunningJob(Job):
         return self.started is not None and self.started.has_terminated()
 
     def _blocks_loop(self) -> bool:
+        """Return whether the async handler is running right now, rather than awaiting."""
         task = self.task
         return task is not None and asyncio.current_task(task.get_loop()) is task
 
@@ -163,15 +181,19 @@ def programs_of_running_job() -> Started | None:
 
 
 def on_interrupt_signal(*_: object) -> None:
-    """Raise Stopped in the handler that the main thread runs, unless that ends by itself.
+    """Raise Stopped in the handler that the main thread runs, unless it will end by itself.
 
-    The parent also sends the signal, since a regular expression heeds it but keeps the GIL.
+    The signal comes from this process, and also from the parent. The parent's signal helps against
+    a long regular expression, which keeps the GIL but does react to signals. It can arrive before
+    the message "stop" has been read, so this function waits briefly for that message.
     """
     job = running.get()
     if not isinstance(job, RunningJob):
         return
+    # A callback of the event loop can run in the job's context. An exception there would not reach
+    # the handler, and would lose the wake-up of some task.
     if job.task and not job._is_stuck and not asyncio.current_task(job.task.get_loop()):
-        return  # a callback of the loop has the job's context, and an error there loses a wake-up
+        return
     deadline = time.monotonic() + _READER_TIME
     while not job._stop and time.monotonic() < deadline:
         time.sleep(0.002)

@@ -1,4 +1,9 @@
-"""Says where a handler is, in the layout of a traceback."""
+"""Shows where a handler hangs, for the error of a job that has timed out.
+
+A timeout raises no exception in the handler's own code, so there is no traceback to report. This
+module builds one from the handler's thread, from its coroutine, or from the dump that a child
+process writes before it is killed. Kelpie's own frames above the handler are left out.
+"""
 
 from __future__ import annotations
 
@@ -44,6 +49,7 @@ def _awaited(coroutine: Any) -> Iterator[tuple[FrameType, int]]:
 
 
 def _format(frames: Iterable[traceback.FrameSummary]) -> str:
+    """Format the frames below the last frame of _attempt.py, which has called the handler."""
     own: list[traceback.FrameSummary] = []
     for frame in frames:
         if frame.filename == _attempt.__file__:

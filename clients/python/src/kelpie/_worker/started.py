@@ -1,7 +1,12 @@
-"""Notes which programs a job starts, and which of them are only its own.
+"""Tracks which programs (subprocesses) each job starts, so that stopping the job can end them.
 
-A job may start a program for all jobs, such as a browser. Nothing shows who uses that. But a
-program whose end the job waits for is its own.
+Many jobs share one child process, so the operating system cannot tell which job a program belongs
+to. `watch` therefore wraps `subprocess.Popen`, `os.system` and their relatives, and records each
+program with the job that is running.
+
+Not every such program may be killed. A job can start a browser that later jobs use too, and nothing
+shows who uses it. So a program counts as the job's *own* only while the job waits for its end, as
+`subprocess.run` does. runner.py decides what happens to the other programs.
 """
 
 from __future__ import annotations
@@ -20,6 +25,7 @@ from typing import Any
 from .._sigterm import RETURN_CODES
 from . import programs
 
+# In a thread of a ThreadPoolExecutor: the programs of the job that has submitted the work.
 _in_pool: ContextVar[Started | None] = ContextVar("kelpie.programs", default=None)
 
 
@@ -27,13 +33,13 @@ class Started:
     """The programs of one job. Each change is a single operation, so threads need no lock."""
 
     def __init__(self) -> None:
-        self.has_lost_some = False  # then its handler may take their end for a success
+        self.has_lost_some = False  # a stop has ended some, so the handler's outcome is unreliable
         self._running: dict[int, subprocess.Popen[Any]] = {}
-        self._awaited: list[int] = []
-        self._shells: dict[int, list[int]] = {}  # threads in os.system, with their older programs
-        self._at_stop: set[int] = set()
+        self._awaited: list[int] = []  # the programs whose end the job is waiting for
+        self._shells: dict[int, list[int]] = {}  # by thread in os.system: its earlier programs
+        self._at_stop: set[int] = set()  # the programs that were running when the job was stopped
         self._signalled: set[int] = set()  # by the job itself
-        self._had_terminated = False  # a program that is no longer among the running ones
+        self._had_terminated = False  # a SIGTERM from outside has ended one of the programs
 
     def add(self, program: subprocess.Popen[Any]) -> None:
         for pid, known in self._running.copy().items():
@@ -57,7 +63,7 @@ class Started:
         return self._had_terminated or (None if None in codes.values() else False)
 
     def claim(self, pid: int) -> None:
-        """The job begins to wait for the end of a program."""
+        """Note that the job waits for a program. If a stop has spared that program, end it now."""
         self._awaited.append(pid)
         if pid in self._at_stop and pid in self._pids():
             self.end(programs.with_descendants([pid]))
@@ -68,6 +74,7 @@ class Started:
 
     @contextlib.contextmanager
     def in_shell(self) -> Iterator[None]:
+        """Surround `os.system`, which reveals no pid. Its program is the thread's new child."""
         thread = threading.get_native_id()
         self._shells[thread] = programs.children("self", str(thread))
         try:
@@ -93,7 +100,7 @@ class Started:
 
 
 def _return_code(program: subprocess.Popen[Any]) -> int | None:
-    """Unlike poll(), this leaves a program that has ended to whoever waits for it."""
+    """Return the code of a program that has ended. Unlike poll(), this does not reap it."""
     if program.returncode is None and hasattr(os, "waitid"):
         with contextlib.suppress(ChildProcessError):
             if end := os.waitid(os.P_PID, program.pid, os.WEXITED | os.WNOHANG | os.WNOWAIT):

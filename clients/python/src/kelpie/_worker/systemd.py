@@ -1,4 +1,9 @@
-"""Tells systemd about the worker, with the messages of sd_notify."""
+"""Reports the worker's state to systemd, in the datagrams of the sd_notify protocol.
+
+With `Type=notify`, systemd counts the worker as started only when it can really take jobs. With a
+watchdog, systemd restarts a worker that has stopped sending these messages because it is stuck. At
+a shutdown the worker asks for enough time, so that it is not killed while its jobs finish.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +16,7 @@ log = logging.getLogger("kelpie")
 
 
 class Notifier:
-    """Takes its settings out of the environment, so that children and programs do not get them."""
+    """Sends the messages. It removes systemd's variables, so that children do not inherit them."""
 
     def __init__(self) -> None:
         self.address = os.environ.pop("NOTIFY_SOCKET", "")
@@ -25,7 +30,7 @@ class Notifier:
         self._has_warned = False
 
     def update(self, now: float, trouble: str, is_stuck: bool) -> None:
-        """`trouble` says why the worker takes no jobs. READY is sent when it first has none."""
+        """Send what is due. `trouble` says why the worker takes no jobs, or is empty."""
         if not trouble and not self._was_ready:
             self._unsent["READY"], self._was_ready = 1, True
         if (status := trouble or "ready") != self._status:
@@ -35,12 +40,13 @@ class Notifier:
         self._send()
 
     def stopping(self, within: float) -> None:
+        """Announce the shutdown, and ask systemd to wait for `within` seconds."""
         usec = round(min(within, 1e9) * 1e6)  # the grace may be infinite
         self._unsent |= {"STOPPING": 1, "EXTEND_TIMEOUT_USEC": usec}
         self._send()
 
     def _send(self) -> None:
-        """It never blocks. After a failure the next update tries again."""
+        """Send the pending fields without blocking. After a failure, the next update retries."""
         if not self._unsent or not self.address:
             return
         address = "\0" + self.address[1:] if self.address.startswith("@") else self.address

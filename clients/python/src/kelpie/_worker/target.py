@@ -1,4 +1,9 @@
-"""Finds the App of a worker. The parent and each child import it by themselves."""
+"""Imports the user's App from a name such as "shop.jobs:app".
+
+An App cannot be passed to another process, so the worker's parent and each of its children load it
+themselves from the same Target. Loading also sets up logging to stderr, unless the app has
+configured logging. A wrong name raises TargetError, which the commands print without a traceback.
+"""
 
 from __future__ import annotations
 
@@ -43,7 +48,7 @@ class Target:
 
 
 def _has_no_other_handler(record: logging.LogRecord) -> bool:
-    """Leave out a line that a handler of the app has written on its way to the root logger."""
+    """Return False if one of the app's log handlers has written the line, to avoid a double."""
     logger: logging.Logger | None = logging.getLogger(record.name)
     while logger and logger is not logging.root:
         if any(_writes(handler, record) for handler in logger.handlers):
@@ -53,14 +58,17 @@ def _has_no_other_handler(record: logging.LogRecord) -> bool:
 
 
 def _writes(handler: logging.Handler, record: logging.LogRecord) -> bool:
-    """Libraries add a NullHandler, and Django one that sends mails. Neither replaces a log."""
+    """Return whether a log handler writes the record to a log.
+
+    The NullHandler of a library does not, and neither does Django's handler that sends mails.
+    """
     if isinstance(handler, logging.NullHandler) or type(handler).__name__ == "AdminEmailHandler":
         return False
     return record.levelno >= handler.level and bool(handler.filter(record))
 
 
 def _refuse_green_threads() -> None:
-    """The worker needs real threads and blocking pipes. Without them it would hang or crash."""
+    """Raise if gevent or eventlet has patched Python, since the worker would hang or crash."""
     gevent, eventlet = sys.modules.get("gevent.monkey"), sys.modules.get("eventlet.patcher")
     for name, is_patched in (
         ("gevent", gevent and any(map(gevent.is_module_patched, ["threading", "socket"]))),

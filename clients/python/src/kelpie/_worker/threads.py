@@ -1,4 +1,9 @@
-"""The threads that a worker cannot do without."""
+"""Creates the worker's background threads so that none of them can die unnoticed.
+
+When a Python thread raises an exception, the rest of the process goes on. A worker that had lost
+its thread for heartbeats or outcomes would look alive, and silently stall. So each of these threads
+passes its error to a callback, which ends the worker or the child process.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +14,7 @@ from collections.abc import Callable
 def guarded_thread(
     name: str, target: Callable[[], None], on_error: Callable[[BaseException], None]
 ) -> threading.Thread:
-    """Return a thread that cannot die unnoticed. The caller starts it."""
+    """Return a daemon thread that calls `on_error` if `target` raises. The caller starts it."""
 
     def run() -> None:
         try:

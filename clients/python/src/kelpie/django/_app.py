@@ -1,4 +1,9 @@
-"""The App of a Django project."""
+"""Creates `kelpie.django.app`, the one App that a Django project uses for all its tasks.
+
+It is configured by the setting KELPIE, and differs from a plain App where Django needs that.
+`enqueue_on_commit` waits for Django's transaction, or writes an outbox row inside it. Error hooks
+may use the ORM. And in a worker, each job gets clean database connections (_connections.py).
+"""
 
 from __future__ import annotations
 
@@ -37,13 +42,13 @@ class DjangoApp(App):
         if settings.outbox:
             _outbox.insert(settings, job)
         elif in_transaction:
-            job = tagged(job, self._hooks.on_enqueue)  # in the context of the caller
+            job = tagged(job, self._hooks.on_enqueue)  # now, in the context of the caller
             transaction.on_commit(lambda: self._enqueue_or_log(job), settings.database)
         else:
             self._enqueue(job)
 
     def _enqueue_or_log(self, job: Request[Any]) -> None:
-        """An exception would make Django drop the later jobs of the transaction."""
+        """Enqueue after a commit. Only log an error, or Django would skip the later callbacks."""
         try:
             self._backend.enqueue(job)
         except Exception:
@@ -51,7 +56,10 @@ class DjangoApp(App):
 
 
 def _is_in_transaction(database: str) -> bool:
-    """Raise if only another database has one: the job would not wait for that commit."""
+    """Return whether a transaction is open in the database.
+
+    Raise if only another database has one, because the job would not wait for that commit.
+    """
     busy = [c.alias for c in connections.all(initialized_only=True) if c.in_atomic_block]
     if busy and database not in busy:
         raise transaction.TransactionManagementError(
@@ -62,7 +70,10 @@ def _is_in_transaction(database: str) -> bool:
 
 
 def _off_the_loop(hook: Any) -> Any:
-    """After an async task a plain hook is called on the event loop, where the ORM refuses."""
+    """Wrap a `def` error hook so that it never runs on the event loop, where the ORM refuses.
+
+    Without the wrapper it would run there after each failure of an async task.
+    """
 
     async def in_thread(job: Job, error: BaseException) -> None:
         if inspect.isawaitable(pending := await sync_to_async(call_plain)(job, error)):
@@ -87,7 +98,7 @@ def _has_loop() -> bool:
 
 
 class _Misconfigured:
-    """Takes the place of the nodes, so that no call goes to a default address."""
+    """The backend if the settings are wrong. Each call raises, instead of using a default node."""
 
     def __init__(self, error: str) -> None:
         self._error = error
@@ -99,7 +110,7 @@ class _Misconfigured:
 
 
 def _new_app() -> App:
-    """Wrong settings raise at the first call, so that Django can start and report them."""
+    """Create the app. Wrong settings raise only at its first call, so Django can report them."""
     try:
         app = DjangoApp(**config().app, qualified_names=True)
         app._schedules.zone = django_settings.TIME_ZONE
@@ -112,7 +123,10 @@ def _new_app() -> App:
 
 
 def _is_text(value: Any) -> bool:
-    """A lazy object has the methods of its result, which need not be a string."""
+    """Return whether a value is a SafeString or a lazy string, such as a translation.
+
+    A lazy object need not stand for a string. If it does, it has a string's method `encode`.
+    """
     return isinstance(value, SafeString | Promise) and hasattr(value, "encode")
 
 

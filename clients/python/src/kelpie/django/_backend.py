@@ -1,4 +1,10 @@
-"""A backend for django.tasks. Each task is a kind, named by its module path."""
+"""Runs the tasks of Django's own framework, `django.tasks`, on Kelpie.
+
+A project keeps Django's `@task` and `enqueue`, and only names this backend in its settings. Each
+Django task is declared as a Kelpie task whose kind is its module path, such as "shop.tasks.send".
+Its payload is `{"args": [...], "kwargs": {...}}`. A wrapper around the function sends Django's
+signals in the worker, and _results.py translates jobs into Django's TaskResult.
+"""
 
 from __future__ import annotations
 
@@ -29,6 +35,7 @@ from ._app import app
 from ._settings import config
 
 _DEFAULTS = {"retention": 3600}  # unlike keep_result, it keeps arguments and errors too
+# With one of these options, the backend does not choose the job's id.
 _WITHOUT_OWN_ID = {"id", "idempotency_key", "unique", "wait_replicas"}
 
 
@@ -117,6 +124,7 @@ class Backend(BaseTaskBackend):
                 yield checks.Warning(f"{where}: {text}", hint, id="kelpie.W004")
 
     def _declare(self, task: Task) -> Enqueuer[..., Any]:
+        """Declare a Django task as a task of the Kelpie app, and return that."""
         options: Any = _DEFAULTS | self.options | {"queue": task.queue_name}
         handler = _handler(self, task, keeps_result(job_fields(options)))
         handler.__module__, handler.__qualname__ = task.func.__module__, task.func.__qualname__
@@ -125,12 +133,15 @@ class Backend(BaseTaskBackend):
 
 
 def _priority(priority: int) -> int:
-    """Map -100..100 to 0..9. Only 0 becomes the default of 5."""
+    """Map Django's priorities -100..100 to Kelpie's 0..9. Only 0 becomes the default of 5."""
     return 5 + (math.ceil(priority / 25) if priority > 0 else priority // 20)
 
 
 def _handler(backend: Backend, task: Task, is_kept: bool) -> Callable[..., Any]:
-    """A receiver of a signal that raises is logged, and does not fail the job."""
+    """Return the Kelpie handler that calls a Django task, and sends Django's signals around it.
+
+    If a receiver of a signal raises an error, the error is logged and does not fail the job.
+    """
     sender = type(backend)
 
     def call(result: TaskResult) -> Any:
@@ -170,7 +181,7 @@ def _as_json(value: Any, is_kept: bool) -> Any:
     except (TypeError, ValueError) as error:  # a retry would only repeat the work
         raise Discard(f"{_results.NOT_JSON}: {error}") from error
     if is_kept:
-        encode_result(value)  # before task_finished reports a success
+        encode_result(value)  # raises if it is too large, before task_finished reports success
     return value
 
 

@@ -1,4 +1,10 @@
-"""Gives each job healthy database connections, and nothing that the job before it has left."""
+"""Gives each job healthy database connections, and cleans up what the previous job has left.
+
+Django closes old and broken connections at the start and the end of each web request. A worker has
+no requests, so it must do that around each job: `in_thread` for `def` tasks, and `on_loop` for
+async tasks. Otherwise a broken connection or a forgotten transaction would fail all later jobs of
+the same thread.
+"""
 
 from __future__ import annotations
 
@@ -20,9 +26,11 @@ log = logging.getLogger("kelpie")
 
 
 def prepare_process() -> None:
-    """Close what imports have opened, since --preload forks. Turn on Django's health checks.
+    """Prepare a worker's process after it has imported the project.
 
-    Without them, each kept connection would fail one attempt after a restart of the database.
+    Connections that imports have opened are closed, because --preload forks the process. Django's
+    health checks are turned on, because otherwise each kept connection would fail one attempt after
+    a restart of the database.
     """
     for connection in connections.all(initialized_only=True):
         release(connection)
@@ -39,7 +47,10 @@ def release(connection: Any) -> None:
 
 @contextlib.contextmanager
 def in_thread() -> Iterator[None]:
-    """A thread keeps its connections for CONN_MAX_AGE, but no language or time zone of a job."""
+    """Surround a job in a thread: drop old connections, and restore language and time zone.
+
+    Healthy connections stay open for the next job, as long as CONN_MAX_AGE allows.
+    """
     language, zone = translation.get_language(), timezone.get_current_timezone()
     _close(only_old=True)
     try:
@@ -74,6 +85,7 @@ def on_loop() -> Iterator[None]:
 
 
 def _end(thread: Executor, busy: list[Any]) -> None:
+    """Cancel the queries that a stopped job has left, and close its connections and its thread."""
     for connection in busy:
         _queries.cancel(connection)
     with contextlib.suppress(RuntimeError):  # the process ends

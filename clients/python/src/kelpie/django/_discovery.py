@@ -1,4 +1,11 @@
-"""Imports the tasks.py of each app. A web server needs them too, since they may add hooks."""
+"""Imports the module tasks.py of each installed Django app when Django starts.
+
+So users need not list their task modules anywhere. A web server imports them too, and not only a
+worker, because they may register hooks that run at each enqueue.
+
+An app may have a tasks.py for another task queue, such as Celery, that this project has not
+installed. That module is skipped with a warning, so that it does not keep Django from starting.
+"""
 
 from __future__ import annotations
 
@@ -13,11 +20,11 @@ from django.core import checks
 from django.utils.module_loading import module_has_submodule
 
 _OTHER_QUEUES = ("celery", "django_q", "django_rq", "dramatiq", "huey", "kombu", "rq")
-_skipped: dict[str, str] = {}  # the package that each module lacks
+_skipped: dict[str, str] = {}  # for each skipped module, the package that it lacks
 
 
 def import_tasks() -> None:
-    """Skip a module that was written for another task queue, if that is not installed.
+    """Import all task modules, except those that only fail for lack of another task queue.
 
     Any other error is raised. Otherwise a worker would lack tasks, and a sync would remove their
     schedules.
@@ -35,6 +42,7 @@ def import_tasks() -> None:
 
 
 def _may_have_our_tasks(module: str) -> bool:
+    """Return whether the source of a module that cannot be imported may declare Kelpie tasks."""
     spec = importlib.util.find_spec(module)
     if not spec or not spec.origin or not (file := Path(spec.origin)).is_file():
         return True

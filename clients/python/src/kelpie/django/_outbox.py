@@ -1,4 +1,9 @@
-"""The outbox table in a database of Django."""
+"""Creates, writes and reads the outbox table through Django's database connections.
+
+With `KELPIE["outbox"]`, a job is first written as a row of that table, inside the application's own
+transaction. So the job exists exactly if the transaction commits. A node's *relay* later turns the
+row into a real job, and deletes the row.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +19,8 @@ from .._outbox import Outbox
 from .._request import Request
 from ._settings import Config
 
-# By the vendor of a connection. A test compares them with `kelpie outbox schema`.
+# Kelpie's SQL dialect for each vendor name of Django, and the table's columns in each dialect. A
+# test compares the columns with the output of `kelpie outbox schema`.
 _DIALECTS: dict[str, Literal["postgres", "mysql", "sqlite"]] = {
     "postgresql": "postgres",
     "mysql": "mysql",
@@ -81,7 +87,7 @@ def insert(settings: Config, job: Request[Any]) -> str:
 
 
 def read(settings: Config, queue: str, id: str) -> Record | None:
-    """Return the job of a row that the relay has not moved yet."""
+    """Return a row as a waiting job, or None if the table has no such row (any more)."""
     if not re.fullmatch(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", id):
         return None
     query = f"SELECT kind, payload FROM {outbox_of(settings)._table} WHERE uuid = %s AND queue = %s"

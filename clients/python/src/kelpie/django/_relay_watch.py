@@ -1,4 +1,9 @@
-"""Warns if no node relays the outbox. A node without --outbox cannot know of the table."""
+"""Warns in a worker's log if the rows of the outbox table do not become jobs.
+
+Rows become jobs only if some node runs with --outbox. If the user forgets that flag, every enqueue
+succeeds and no job ever runs. No node can warn of it, because no node knows of the table. So the
+worker reads the oldest row every 10 s, and warns if it finds the same row twice.
+"""
 
 from __future__ import annotations
 
@@ -42,6 +47,6 @@ def _oldest_row(settings: Config) -> str | None:
             return _outbox.oldest_row(settings)
         finally:
             _connections.release(connections[settings.database])
-    except Exception as error:  # producers and the relay report a database that is away
+    except Exception as error:  # producers and the relay already report an unreachable database
         log.debug("cannot read the outbox: %s", error)
         return None

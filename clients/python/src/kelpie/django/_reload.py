@@ -1,7 +1,11 @@
-"""For --reload: runs the command again as a child, and restarts that when the code changes.
+"""Implements `kelpie_worker --reload`, which restarts the worker when a source file changes.
 
-Django's reloader would kill running jobs, and end at a syntax error. This one asks the worker
-to stop by closing its stdin, which also happens if the reloader is killed.
+The process that the user has started becomes the *reloader*. It runs the same command again as a
+subprocess, which is the real worker, and compares the files' times twice a second. To stop the
+worker, the reloader closes the worker's stdin. That also happens if the reloader is killed, so no
+worker is left behind.
+
+Django's own reloader is not used, because it would kill running jobs, and exit at a syntax error.
 """
 
 from __future__ import annotations
@@ -27,10 +31,12 @@ _POLL = 0.5
 
 
 def has_reloader() -> bool:
+    """Return whether a reloader has started this process. Only the first call can tell."""
     return os.environ.pop(_VARIABLE, None) is not None
 
 
 def stop_with_reloader(worker: Worker) -> None:
+    """Shut the worker down gracefully when the reloader closes this process's stdin."""
     pipe = os.dup(0)
     with open(os.devnull) as empty:  # a program that a task starts must not wait for the pipe
         os.dup2(empty.fileno(), 0)
@@ -43,7 +49,7 @@ def stop_with_reloader(worker: Worker) -> None:
 
 
 def run_with_reloader() -> int:
-    """Return the exit code of the last worker."""
+    """Run one worker after another, and return the exit code of the last worker."""
     signals: list[int] = []
     for number in STOP_SIGNALS:
         signal.signal(number, lambda number, _: signals.append(number))
@@ -65,8 +71,9 @@ def run_with_reloader() -> int:
 def _wait_for_change(
     before: set[tuple[Path, int]], worker: subprocess.Popen[bytes], signals: list[int]
 ) -> Path | None:
+    """Return the first changed file. Return None if the reloader should exit instead."""
     has_failed = False
-    while not signals and worker.poll() not in (0, 2):  # no change of the code mends a wrong flag
+    while not signals and worker.poll() not in (0, 2):  # 2 means a wrong flag, which no edit fixes
         if changes := before ^ _snapshot():
             return min(changes)[0]
         if worker.returncode and not has_failed:
@@ -77,7 +84,7 @@ def _wait_for_change(
 
 
 def _stop(worker: subprocess.Popen[bytes], signals: list[int]) -> None:
-    """A second signal skips the grace."""
+    """Stop the worker and wait for it. A second signal is passed on, to end its jobs at once."""
     assert worker.stdin
     worker.stdin.close()
     while worker.poll() is None:
@@ -95,7 +102,10 @@ def _snapshot() -> set[tuple[Path, int]]:
 
 
 def _project_files() -> Iterator[Path]:
-    """Yield the sources beside the package of the settings, also those that nobody has imported."""
+    """Yield the project's source files, including files that are not imported yet.
+
+    The project is the folder that contains the package of the settings module.
+    """
     module = sys.modules[settings.SETTINGS_MODULE]
     file = Path(module.__file__ or "").resolve()
     root = file.parents[module.__name__.count(".") + (file.stem == "__init__")]

@@ -1,4 +1,10 @@
-"""Translates jobs into the results of django.tasks."""
+"""Translates Kelpie's jobs into the TaskResult objects of `django.tasks`.
+
+Django wants a TaskResult at three moments: after an enqueue, for the signals around a running task,
+and when the application calls `get_result`. Kelpie stores nothing extra for that. So each result is
+built from what is known of the job at that moment: its payload, its lease, its outbox row, or its
+record at a node.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +29,7 @@ from ._app import app
 from ._settings import config
 
 NOT_JSON = "the result is not JSON"
-"""Begins the message of a Discard that Django knows by its cause."""
+"""Begins the message of the Discard for a bad result. Django is shown that Discard's cause."""
 _STATUS = {
     "active": TaskResultStatus.RUNNING,
     "completed": TaskResultStatus.SUCCESSFUL,
@@ -33,7 +39,11 @@ _STATUS = {
 
 
 def read_job(result_id: str) -> Record | None:
-    """The id of a result is QUEUE:ID. A row is deleted after its job is stored, so it is first."""
+    """Return the job for a result id, which has the form QUEUE:ID, or None if there is none.
+
+    The outbox table is read before the node. The relay deletes a row only after it has stored the
+    job, so in this order a job that is just being relayed cannot be missed.
+    """
     if not (match := re.fullmatch(r"(\.*[\w-][\w.-]{0,99}):([!-~]{1,100})", result_id, re.ASCII)):
         return None
     queue, id = match.groups()
@@ -83,7 +93,7 @@ def of_new_job(task: Task, id: str, payload: Any) -> TaskResult:
 
 
 def of_attempt(task: Task, backend: str, job: Job) -> TaskResult:
-    """A worker does not know the errors of earlier attempts."""
+    """Return the result for a running attempt. It lacks earlier errors, which only nodes know."""
     record = job._fields | {"state": "active", "attempts": job.attempt - 1}
     now = timezone.now()
     return replace(of_job(task, record), backend=backend, started_at=now, last_attempted_at=now)
@@ -95,7 +105,7 @@ def after_return(result: TaskResult, value: Any) -> TaskResult:
 
 
 def after_error(result: TaskResult, job: Job, error: BaseException) -> TaskResult | None:
-    """Return None if the job will run again."""
+    """Return the failed result, or None if the job will run again."""
     is_last = job.attempt >= job.max_attempts or isinstance(error, Discard)
     if not is_last or isinstance(error, Snooze):
         return None
@@ -115,7 +125,11 @@ def _with_value(result: TaskResult, value: Any) -> TaskResult:
 
 
 def _task_error(failure: Record) -> TaskError:
-    """The text of an exception begins with its name, and its traceback ends with its path."""
+    """Convert a stored error, and recover the path of its exception class from the text.
+
+    The text begins with the name of the class, such as "Timeout: ...". The full path, such as
+    "requests.exceptions.Timeout", stands near the end of the traceback.
+    """
     text, path = failure.get("error") or failure["reason"], "kelpie.JobDead"
     if failure["reason"] == "timeout":
         path = "kelpie.TimedOut"
@@ -129,7 +143,10 @@ def _task_error(failure: Record) -> TaskError:
 
 
 def _enqueued_at(job: Record) -> datetime | None:
-    """Only the time in the id is the same for the producer, the outbox row and the job."""
+    """Return the time of the enqueue, from the job's id if possible.
+
+    Only that time is the same for the producer, the outbox row and the stored job.
+    """
     made_at = time_of(job["id"])
     return _time(made_at.isoformat() if made_at else job.get("enqueued_at"))
 

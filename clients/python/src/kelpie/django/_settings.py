@@ -1,4 +1,9 @@
-"""Reads and checks the setting KELPIE."""
+"""Reads the dictionary KELPIE from a project's Django settings, and explains mistakes in it.
+
+Most keys are arguments of `kelpie.App`. The others (`outbox`, `outbox_table`, `database`) say how
+jobs join Django's transactions. A misspelt key would otherwise be ignored, and jobs would go to a
+default address. So each key and type is checked, and each error names the setting to fix.
+"""
 
 from __future__ import annotations
 
@@ -62,7 +67,7 @@ def config() -> Config:
 
 
 def _fault(key: Any, value: Any) -> str | None:
-    """It quotes no value that may be a secret."""
+    """Describe what is wrong with one setting, if anything, without quoting a possible secret."""
     if key not in _TYPES:
         close = difflib.get_close_matches(str(key).lower(), _TYPES, 1)
         hint = f'did you mean "{close[0]}"?' if close else f"the keys are {', '.join(_TYPES)}"
@@ -91,7 +96,10 @@ def check_values() -> None:
 
 
 def _with_setting(error: str, arguments: Mapping[str, Any]) -> str:
-    """An error of App begins with the name of its argument."""
+    """Rewrite an error of App so that it names the Django setting or variable to fix.
+
+    Such an error begins with the name of the App's argument, as in "token: ...".
+    """
     key, rest = re.findall(r"(\w*)(.*)", error, re.DOTALL)[0]
     variable = {"api": "KELPIE_API", "token": "KELPIE_TOKEN", "ca_file": "KELPIE_CA"}.get(key)
     if variable and not arguments.get(key):

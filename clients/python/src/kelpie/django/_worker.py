@@ -1,4 +1,9 @@
-"""Each process of `manage.py kelpie_worker` imports this module to get the app."""
+"""Sets up Django in each process of `manage.py kelpie_worker`, and provides the app.
+
+A worker's child processes start as fresh interpreters, and only import the module that names the
+app. For a Django project, that is this module. Importing it runs `django.setup()`, loads all tasks,
+and prepares the database connections.
+"""
 
 import importlib
 
@@ -13,7 +18,8 @@ __all__ = ["app", "more_queues"]
 
 if not apps.ready:
     django.setup()
-# The system checks import the views in the parent, and all processes must know the same tasks.
+# In the parent, Django's system checks import the views, which may declare tasks. Import them here
+# too, so that all processes know the same tasks.
 if isinstance(urls := getattr(settings, "ROOT_URLCONF", None), str):
     importlib.import_module(urls)
 more_queues: set[str] = set()

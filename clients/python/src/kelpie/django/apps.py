@@ -1,4 +1,8 @@
-"""What happens when Django starts."""
+"""Hooks Kelpie into Django's start, when "kelpie.django" is in INSTALLED_APPS.
+
+It imports the project's task modules, and adds system checks, so that `manage.py check` reports
+wrong settings before the first enqueue fails. It also makes `migrate` create the outbox table.
+"""
 
 from typing import Any
 
@@ -25,7 +29,10 @@ class KelpieConfig(AppConfig):
 
 
 def _create_outbox(using: str, **_: Any) -> None:
-    """For settings that have changed since the migration, and for tests without migrations."""
+    """Create the outbox table after each `migrate`, if it is needed and missing.
+
+    The migration alone is not enough: the settings may have changed since, and tests may skip it.
+    """
     settings = config()
     if settings.outbox and using == settings.database:
         with connections[using].cursor() as cursor:

@@ -1,4 +1,8 @@
-"""The command `manage.py kelpie_schedules`."""
+"""The command `manage.py kelpie_schedules sync`, which a deploy runs.
+
+It loads all tasks of the project, and stores their declared schedules in Kelpie. It is Django's
+version of `python -m kelpie schedules sync`, with the same output and exit codes.
+"""
 
 from argparse import ArgumentParser
 from typing import Any

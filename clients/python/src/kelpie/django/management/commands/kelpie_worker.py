@@ -1,4 +1,9 @@
-"""The command `manage.py kelpie_worker`."""
+"""The command `manage.py kelpie_worker`, which runs the jobs of a Django project.
+
+It starts the same Worker as `python -m kelpie worker`, with the same flags. But it finds the app,
+the tasks and the queues by itself, and it adds --reload for development. Wrong settings end it with
+the exit code 78 instead of a traceback.
+"""
 
 import inspect
 import sys
