@@ -1,15 +1,19 @@
-// The option ca and KELPIE_CA. Both take the text of a PEM file, or the word that Kelpie prints, which is DER in
-// base64url. KELPIE_CA can also name a file.
+// Reads the certificate authorities that the client trusts when it reaches nodes (Kelpie's servers) over TLS.
+//
+// Nodes often have a certificate from a private authority, which the user names in the option `ca` or the variable
+// KELPIE_CA. Both take the text of a PEM file, or the single word that Kelpie prints, which is DER in base64url.
+// KELPIE_CA can also name a file. That file is read again when a certificate is rejected, so that a running process
+// picks up a new authority without a restart.
 
 import type { Route } from "./transport.js";
 import { warnOnce } from "./values.js";
 
 const wrongAuthority =
   /^(UNABLE_TO_GET_ISSUER_CERT|UNABLE_TO_VERIFY_LEAF_SIGNATURE|CERT_SIGNATURE_FAILURE)|SELF_SIGNED_CERT/;
-/** A new file can also replace an authority that has expired. */
+/** The error codes after which the file is read again. They include expiry, which a new file can also fix. */
 const unverified = /CERT|^UNABLE_TO_VERIFY|^INVALID_CA/;
 
-/** @internal Returns the authorities as PEM and their file, or nothing for the usual ones. */
+/** @internal Returns the authorities as PEM, and their file if there is one. If none are set, it returns {}. */
 export function authoritiesOf(
   option: string | Uint8Array | undefined,
   variable: string | undefined,
@@ -25,7 +29,7 @@ export function authoritiesOf(
   return { ca: readFile(caFile), caFile };
 }
 
-/** @internal After a certificate that could not be verified, it gives the route what its file holds now. */
+/** @internal If `cause` is a rejected certificate, reads the route's CA file again and updates `route.ca`. */
 export function renewAuthorities(route: Route, cause: unknown): void {
   if (!route.caFile || !unverified.test(String((cause as { code?: unknown } | undefined)?.code))) return;
   try {

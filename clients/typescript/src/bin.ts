@@ -1,5 +1,10 @@
 #!/usr/bin/env node
-// The command kelpie-client.
+// The command kelpie-client, which a deploy runs to store an application's schedules in Kelpie.
+//
+// Schedules are declared in the code with `defineSchedule`, but take effect only when they are synced. This command
+// imports one module, collects the schedules that it exports, and passes them to `Kelpie.syncSchedules`. The sync
+// also removes the app's other schedules. So the command refuses a module that exports none, unless it says so with
+// an empty list `schedules`.
 
 import { existsSync } from "node:fs";
 import { pathToFileURL } from "node:url";
@@ -21,7 +26,7 @@ Set the schedules that a module exports, and remove the other ones of the app.
 
 KELPIE_API, KELPIE_TOKEN and KELPIE_CA say how to reach the nodes.`;
 
-/** A mistake of the user, which needs no stack. */
+/** A failure that the command prints as one message, without a stack trace. */
 class Refusal extends Error {
   constructor(
     message: string,
@@ -44,7 +49,7 @@ function readArguments() {
   }
 }
 
-/** It searches arrays and plain objects at any depth, because the sync removes a schedule that it misses. */
+/** Finds the exported schedules in arrays and plain objects at any depth, since a missed schedule is removed. */
 function schedulesIn(module: object): ScheduleDefinition[] {
   const values = new Set<unknown>(Object.values(module));
   for (const value of values) {
@@ -78,7 +83,7 @@ function report(done: ScheduleSync, dryRun: boolean): string {
   return [...lines, `app ${done.app} ${verb} at revision ${done.revision}`].join("\n");
 }
 
-/** Returns the output. */
+/** Runs the command, and returns the text to print. */
 async function run(): Promise<string> {
   const { values, positionals } = readArguments();
   const { app, revision, "dry-run": dryRun = false, force } = values;
@@ -98,7 +103,10 @@ async function run(): Promise<string> {
   }
 }
 
-/** The module may have opened connections, which would keep the process alive. Warnings are printed first. */
+/**
+ * Prints the text after any pending warnings, and exits. Connections that the user's module has opened would otherwise
+ * keep the process alive.
+ */
 function exit(stream: NodeJS.WriteStream, text: string, code: number): void {
   setImmediate(() => stream.write(`${text}\n`, () => process.exit(code)));
 }

@@ -1,5 +1,9 @@
-// A call of fetch costs Node ten times the CPU of one by the socket transport. But mocks, tracers
-// and proxies hook into fetch, so a producer keeps it while the application has such a hook.
+// Decides whether a client sends its requests with `fetch` or with this package's own socket transport.
+//
+// In Node.js a call of fetch costs ten times as much CPU as a call over the socket transport. But mocks, tracers
+// and proxies hook into fetch, and would miss requests that bypass it. So the client checks before each call
+// whether the application has such a hook, and uses fetch if it has. Other runtimes use fetch too. The options
+// `ca`, `cert` and `proxy` need the socket transport.
 
 import { socketTransport } from "./socket-transport.js";
 import { fetchTransport, type Route, type Transport } from "./transport.js";
@@ -10,7 +14,7 @@ export interface Choice {
   usesSockets(): boolean;
 }
 
-/** The places of the global dispatcher, in different versions of undici. */
+/** The global symbols under which different versions of undici, Node's fetch library, keep their dispatcher. */
 const dispatchers = [1, 2].map((version) => Symbol.for(`undici.globalDispatcher.${version}`));
 const verdicts = new WeakMap<object, boolean>();
 
@@ -31,26 +35,29 @@ function isNode(): boolean {
   return agent.startsWith("Node.js") && typeof globalThis.process?.getBuiltinModule === "function";
 }
 
-/** What these checks do not recognise counts as a hook, which costs only speed. */
+/**
+ * Reports whether fetch and its dispatcher are Node's own. Anything unknown counts as a hook, which only costs speed.
+ */
 function isFetchUntouched(): boolean {
   const globals = globalThis as { [key: symbol]: object | undefined };
   return passes(globalThis.fetch, isNodesFetch) && dispatchers.every((key) => passes(globals[key], isDefaultAgent));
 }
 
+/** Calls `isOriginal` once for each object, and remembers the answer. */
 function passes(hook: object | undefined, isOriginal: (hook: object) => boolean): boolean {
   if (!hook) return true;
   if (!verdicts.has(hook)) verdicts.set(hook, isOriginal(hook));
   return verdicts.get(hook) === true;
 }
 
-/** The application may have replaced fetch before it has loaded this package, so only the source tells. */
+/** Checks the function's source, because the application may have replaced fetch before this package was loaded. */
 function isNodesFetch(fetch: object): boolean {
   return String(fetch).includes("internal/deps/undici");
 }
 
 /** Node sets an Agent without options as soon as anything uses fetch or its classes. */
 function isDefaultAgent(agent: object): boolean {
-  // The first place holds an adapter for the agent in the second, which is checked too.
+  // The first global symbol holds an adapter for the agent under the second symbol, which is checked too.
   if (agent.constructor?.name === "Dispatcher1Wrapper") return true;
   const fields = Object.getOwnPropertySymbols(agent);
   const field = (name: string) => Reflect.get(agent, fields.find((key) => key.description === name) ?? "");

@@ -1,19 +1,21 @@
-// Opens the socket to a node: plain or with TLS, directly or through a forward proxy.
+// Opens a connection to a node for the socket transport. There are four cases: with or without TLS, and directly or
+// through a forward proxy. With both TLS and a proxy, the proxy is first asked for a tunnel, and TLS starts inside
+// that tunnel. The caller sees no difference: it is told when it can write, and gets the bytes that arrive.
 
 import type { Socket } from "node:net";
 import { ResponseReader } from "./response-reader.js";
 import type { Route } from "./transport.js";
 
 export interface Listener {
-  /** Gets each socket that is made. A tunnel has two. */
+  /** Is called with each new socket. A tunnel has two: the socket to the proxy, and the TLS socket inside it. */
   opened(socket: Socket): void;
-  /** The last socket can carry requests. */
+  /** Is called when the last opened socket can carry requests. */
   ready(): void;
-  /** The bytes are valid only during the call. */
+  /** Is called with received bytes. They are valid only during the call, because their buffer is reused. */
   read(bytes: Buffer): void;
 }
 
-/** Each read of each socket goes here, and is handled before the next one. */
+/** All sockets read into this one buffer. That is safe because each read is handled before the next begins. */
 let buffer: Buffer | undefined;
 
 export function dial(node: URL, { proxy, ca, cert, key }: Route, listener: Listener): void {
@@ -44,7 +46,7 @@ export function dial(node: URL, { proxy, ca, cert, key }: Route, listener: Liste
   });
 }
 
-/** Returns the line of a request's head with the user and password of a proxy, if it has them. */
+/** Returns the header line that logs in at a proxy, or "" if the proxy's URL has no user or password. */
 export function proxyLogin(proxy: string): string {
   const { username, password } = new URL(proxy);
   if (!username && !password) return "";

@@ -1,5 +1,11 @@
-// Stores jobs. Each call has an Idempotency-Key, so that a repeat after a lost answer stores no
-// second job. Nodes ignore the key for a job with an id: there "job-exists" on a repeat is success.
+// Stores jobs for `enqueue` and `enqueueMany`, so that repeating a request never stores a job twice.
+//
+// If a node's answer is lost, the client cannot know whether the job was stored, and sends the request again. Each
+// request therefore carries an idempotency key, by which a node recognizes the repeat. Nodes ignore that key for a
+// job with its own id. For such a job, the error "job-exists" after a lost answer counts as success.
+//
+// `enqueueMany` sends up to 1,000 jobs in each request. A node recognizes such a job by the request's key and the
+// job's position in the request. So in a repeated call, each job must keep its position.
 
 import { encodeJob, type JobRequest } from "./definition.js";
 import {
@@ -33,7 +39,7 @@ interface Entry {
   outcome?: JobHandle | Error;
 }
 
-/** A node refuses this job. It keeps the places of the other jobs, on which their keys depend. */
+/** Takes the position of a job that must not be sent. A node refuses this line, so it stores nothing. */
 const placeholder = '{"kind":""}';
 const roomForMeta = " ".repeat(640);
 
@@ -64,6 +70,10 @@ export async function enqueueOne<Result>(
   return handleOf(api, request, stored);
 }
 
+/**
+ * Stores many jobs, and returns their handles. If some fail, it throws an EnqueueManyError with the outcome of each
+ * job. Once a whole request has failed, the later requests are not sent.
+ */
 export async function enqueueAll(
   api: Api,
   requests: Iterable<JobRequest>,
@@ -103,7 +113,10 @@ export async function enqueueAll(
   return outcomes as JobHandle[];
 }
 
-/** Keys depend on the places of the jobs in their requests. So other metadata in a repeat must not move a job. */
+/**
+ * Returns the text by whose size jobs are split into requests. Any metadata counts with one fixed size, so that a
+ * repeated call with other metadata does not move a job to another position.
+ */
 function roomOf({ request, text }: Entry): string {
   return request.options?.meta ? withoutMeta(text) + roomForMeta : text;
 }
@@ -120,7 +133,7 @@ async function enqueueBatch(api: Api, batch: Entry[], envelope: Envelope, stops:
     read: (text: string) => readLines(text, batch.length),
   };
   const lines = await api.nodes.repeat(call, api.retryFor, tries).catch((error: unknown) => {
-    // If each job has failed, the answer is one problem that names the first 20.
+    // If all jobs have failed, the node answers with a single error that lists the first 20 of them.
     if (!(error instanceof ApiError) || error.errors.length === 0) throw error;
     const faults = new Map(error.errors.map(({ location, message }) => [location, message]));
     const common = { id: "", stops_group: !(error instanceof JobExists) };
@@ -136,7 +149,8 @@ async function enqueueBatch(api: Api, batch: Entry[], envelope: Envelope, stops:
     } else if (line.queue_full) {
       entry.outcome = new QueueFull(line.error);
     } else if (tries.uncertain && entry.request.options?.id) {
-      // A line has only the text of its error. The call for one job tells whether the job exists.
+      // An earlier try may have stored this job, but a line does not give the type of its error. A call for this
+      // job alone tells whether the error means that the job exists.
       entry.outcome = await enqueueOne(api, entry.request, envelope, { tries }).catch((error: unknown) => {
         if (error instanceof ApiError) return error;
         throw error;

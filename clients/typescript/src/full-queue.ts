@@ -1,10 +1,14 @@
+// A handler can fail because it enqueues a job into a queue that is full. Retrying it soon would only fail again.
+// So a node retries such a job late, if it finds its own "queue is full" message in the reported error. The handler
+// may have wrapped that error in others, so the worker must dig the message out before it shortens the error.
+
 import { EnqueueManyError, QueueFull } from "./errors.js";
 
 const mostErrors = 100;
 
 /**
- * @internal Returns the message of a QueueFull in an error, its causes or its batch. A node retries a job late
- * if the reported error has that message. An error from the thread of a handler has it in `fullQueue`.
+ * @internal Returns the message of a QueueFull in an error, in its causes, or in the errors that it groups. An error
+ * that has come from a handler's thread has lost its class, and carries the message in `fullQueue`.
  */
 export function fullQueueOf(thrown: unknown): string | undefined {
   const open = [thrown];

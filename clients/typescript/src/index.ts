@@ -1,3 +1,7 @@
+// The main entry of the package, "@kelpiehq/client". It has what an application needs to define jobs, enqueue them
+// and wait for their results. Running jobs needs Node's own modules, so the worker has a separate entry,
+// "@kelpiehq/client/worker". That keeps this entry usable in other runtimes and in their bundlers.
+
 export { type CallOptions, Kelpie, type KelpieOptions, type RequestOptions } from "./client.js";
 export { defineJob, type JobDefinition, type JobRequest, type StandardSchema } from "./definition.js";
 export type { Duration } from "./duration.js";

@@ -1,5 +1,8 @@
-// JSON that changes no number silently. JSON.parse rounds integers above 2^53, and JSON.stringify
-// writes NaN as null and a Map as {}.
+// Reads and writes the JSON of payloads and results without changing a value silently.
+//
+// The built-in functions do change values. JSON.parse rounds an integer above 2^53, such as a 64-bit id from a Go
+// program. JSON.stringify writes NaN as null, and a Map as {}. Here such an integer becomes a bigint, and a value
+// that would be lost throws an error. The end of the file keeps requests within the size that nodes accept.
 
 import { TooLarge } from "./errors.js";
 
@@ -47,6 +50,7 @@ export function toJson(value: unknown, { bigint }: { bigint: boolean }): string 
   });
 }
 
+/** Names the value for an error message if JSON cannot hold it. Otherwise it returns undefined. */
 function lostInJson(value: unknown): string | undefined {
   switch (typeof value) {
     case "number":
@@ -69,9 +73,9 @@ export function byteLength(text: string): number {
   return typeof Buffer === "function" ? Buffer.byteLength(text) : encoder.encode(text).length;
 }
 
-const largestBody = 2 << 20; // a node may reset the connection for a larger one
+const largestBody = 2 << 20; // a node may reset the connection for a larger body
 
-/** Returns the JSON of a job, unless no node would read it. */
+/** Returns the JSON of a job unchanged, or throws TooLarge if it is too large for a node to read. */
 export function withinLimit(text: string): string {
   const bytes = byteLength(text);
   if (bytes < largestBody) return text;

@@ -1,4 +1,7 @@
-// The metadata of a job: its limits, and the hooks that set it.
+// Metadata is a few pairs of strings that travel beside a job's payload, such as a request id. It comes from the
+// options of an enqueue, and from the hooks that an application registers with `onEnqueue`. This file runs those
+// hooks and checks a node's limits. A hook runs for every job, often with values from outside. So if a hook's pair
+// breaks a limit, only that pair is dropped, with a warning, and the job is still enqueued.
 
 import type { JobRequest } from "./definition.js";
 import { byteLength } from "./json.js";
@@ -30,7 +33,7 @@ export interface EnqueueRequest {
  */
 export type EnqueueHook = (request: EnqueueRequest) => void;
 
-/** @internal */
+/** @internal The enqueue hooks of one client. */
 export class Hooks {
   readonly #hooks: EnqueueHook[] = [];
 
@@ -41,7 +44,8 @@ export class Hooks {
 
   /** Returns the job with the metadata that the hooks have left. */
   apply<Result>(job: JobRequest<Result>): JobRequest<Result> {
-    if (this.#hooks.length === 0 || !job?.kind || job.request) return job; // its encoding names the mistake
+    // an invalid job fails later, in its encoding
+    if (this.#hooks.length === 0 || !job?.kind || job.request) return job;
     const { kind, data, options } = job;
     const given = pairsOf(options?.meta);
     const request: EnqueueRequest = { kind, queue: options?.queue ?? "default", data, meta: { ...given } };
@@ -55,7 +59,10 @@ export class Hooks {
   }
 }
 
-/** Applies each change of the hooks that fits. The pairs of the call get their room first, and are checked later. */
+/**
+ * Returns the caller's pairs with each change of the hooks that stays within the limits. The caller's own pairs get
+ * their room first. They are not checked here, because a mistake in them must fail the enqueue.
+ */
 function fittingPairs(given: Meta, hooked: unknown): Meta {
   const wanted = entriesOf(hooked).filter(([, value]) => value !== null);
   const texts = new Map<string, string>();
@@ -65,6 +72,7 @@ function fittingPairs(given: Meta, hooked: unknown): Meta {
     else warnOfPair(key, "its value must be a string");
   }
   const kept = new Map(Object.entries(given).filter(([key]) => wanted.some(([other]) => other === key)));
+  // First apply the changes that shorten or repair a caller's pair, because they make room for the others.
   for (const [key, value] of kept) {
     const text = texts.get(key) ?? value;
     const isRepair = byteLength(text) < byteLength(value) || pairFault(key, value);
@@ -80,7 +88,7 @@ function fittingPairs(given: Meta, hooked: unknown): Meta {
 }
 
 const warnedKeys = new Set<string>();
-const mostWarnedKeys = 20; // keys can come from outside too
+const mostWarnedKeys = 20; // keys may come from outside and never repeat
 
 function warnOfPair(key: string, fault: string): void {
   if (warnedKeys.size === mostWarnedKeys) return;
@@ -129,7 +137,7 @@ export function metaFirst(fields: Record<string, unknown>): string {
   return JSON.stringify(fields.meta ? { meta: fields.meta, ...fields } : fields);
 }
 
-/** @internal Takes the JSON of jobs, one on each line. */
+/** @internal Removes the metadata from the JSON of jobs, which is given as one job on each line. */
 export function withoutMeta(lines: string): string {
   return lines.replace(metaField, "{");
 }

@@ -1,3 +1,8 @@
+// A small HTTP/1.1 parser for the socket transport, which avoids node:http because of its CPU cost. A response
+// arrives in pieces of any size. The reader takes one piece after another and remembers its place, until the body
+// is complete. It understands a body with a Content-Length, a chunked body, and a body that ends with the
+// connection. It keeps only the few headers that the client uses.
+
 import type { HttpResponse } from "./transport.js";
 
 const longestHead = 64 << 10;
@@ -33,6 +38,7 @@ export class ResponseReader {
       this.reusable &&= at === bytes.length;
       return this.#response();
     }
+    // The caller reuses its buffer, so copy the parts of the body that must outlive this call.
     for (let i = parts; i < this.#body.length; i++) this.#body[i] = Buffer.from(this.#body[i] as Buffer);
     return undefined;
   }

@@ -1,7 +1,12 @@
-// Lets concurrent enqueues share a request. While two requests for a queue are under way, further
-// enqueues wait, and then travel as lines with their own idempotency keys. That is their first round.
-// A job that the shared request has not stored goes on alone, with the same retries and errors as a single call.
-// Only after the 429 of a token's limit do the jobs wait together, because single calls would use it up.
+// Lets concurrent calls of `enqueue` share one HTTP request.
+//
+// Suppose that 100 calls enqueue a job into one queue at the same moment. The first two send their own requests, so
+// a lone caller never waits for others. The other 98 wait in the queue's *lane*. When a request ends, the waiting
+// jobs are sent together, one job on each line, and each with its own idempotency key.
+//
+// That request is only the first try of each job. If it does not store a job, the caller goes on alone, so retries
+// and errors are the same as without sharing. The exception is the answer 429, which means that the token has
+// reached its rate limit. Then the jobs wait and stay together, because single requests would use the limit up.
 
 import { takeBatch } from "./json.js";
 import { type Call, failed, type Nodes, Tries } from "./nodes.js";
@@ -29,18 +34,21 @@ type Outcome = Stored | typeof failed;
 interface Waiter {
   line: string;
   tries: Tries;
-  /** Without an outcome the job goes alone. */
+  /** Ends the wait. Without an outcome, the caller sends its job alone. */
   done(outcome?: Outcome): void;
 }
 
-/** The enqueues with the same queue and trace. A request has one trace, and a slow queue must delay no other. */
+/**
+ * The enqueues that can share a request. They have the same trace context, because a request carries only one. They
+ * also have the same queue, so that a slow queue delays no other queue.
+ */
 interface Lane {
   name: string;
   traceparent: string | undefined;
   requests: number;
   waiting: Waiter[];
   flushIsDue: boolean;
-  /** It sends nothing before this time of performance.now(). Otherwise it is 0. */
+  /** After a 429, the lane sends nothing before this time of performance.now(). Otherwise it is 0. */
   heldUntil: number;
 }
 
@@ -50,7 +58,7 @@ const mostRequests = 2;
 const longestShared = 64 << 10; // a larger job would only delay the others
 const longestHold = 1000; // a node asks for 1 s
 
-/** The fake timers of an application's tests must not stop its enqueues. Only Node shares requests. */
+/** The real timers, so that fake timers in an application's tests do not stop its enqueues. Only Node.js shares. */
 const { setImmediate: soon, setTimeout: later } = globalThis.process?.getBuiltinModule?.("node:timers") ?? {};
 
 export class Sharing {
@@ -63,7 +71,7 @@ export class Sharing {
     this.#isOn = isOn;
   }
 
-  /** Like Nodes.round. */
+  /** Makes the first try of an enqueue, like `Nodes.round`, but in a shared request if the lane is busy. */
   async round(call: Single, tries: Tries): Promise<Outcome> {
     if (call.body.length > longestShared || call.signal?.aborted || !this.#isOn()) {
       return this.#nodes.round(call, tries);
@@ -101,10 +109,13 @@ export class Sharing {
     }
   }
 
+  /** Handles the end of a request that has carried so many jobs, and plans the lane's next request. */
   #ended(lane: Lane, jobs: number, failure: Tries | undefined): void {
     lane.requests--;
     if (failure && isOverLimit(failure) && jobs + lane.waiting.length > 1) this.#hold(lane, failure);
-    else if (failure && !lane.heldUntil) release(lane); // they must not wait for one time-out after another
+    // After another failure, let the waiting jobs go alone, so that they do not wait through one timeout after
+    // another.
+    else if (failure && !lane.heldUntil) release(lane);
     if (lane.flushIsDue) return;
     // Callers often enqueue again at once, so the next request waits for them.
     lane.flushIsDue = jobs > 1 || lane.waiting.length > 0;
@@ -112,7 +123,7 @@ export class Sharing {
     else if (lane.requests === 0) this.#lanes.delete(lane.name);
   }
 
-  /** The jobs that wait count as refused too, and join again if they have the time. */
+  /** Pauses the lane after a 429. The waiting jobs count as refused too, and join again if their deadline allows. */
   #hold(lane: Lane, refused: Tries): void {
     if (lane.heldUntil) return;
     lane.heldUntil = performance.now() + refused.retryAfter;
@@ -132,7 +143,7 @@ export class Sharing {
     lane.flushIsDue = false;
     if (!this.#isOn()) release(lane);
     while (lane.waiting.length > 0 && lane.requests < requests) {
-      // With two halves, the node works on one while this process works on the other.
+      // Split the jobs over two requests, so that the node works on one half while this process works on the other.
       const share = Math.ceil(lane.waiting.length / (requests - lane.requests));
       const batch = takeBatch(lane.waiting, Math.min(share, batchJobs), (waiter) => waiter.line);
       lane.requests++;
@@ -153,7 +164,7 @@ export class Sharing {
     const shared = new Tries();
     shared.deadline = Math.min(...batch.map(({ tries }) => tries.deadline));
     const lines = await this.#nodes.round(call, shared).catch((): Stored[] => []); // each caller gets its own refusal
-    // A gateway may refuse only this route, so a failure without Retry-After costs no pause.
+    // A gateway may refuse only this route. So after a failure without Retry-After, the jobs go alone at once.
     const mustPause = lines === failed && (shared.retryAfter > 0 || performance.now() >= shared.deadline);
     for (const [i, { tries, done }] of batch.entries()) {
       const line = lines === failed ? undefined : lines[i];
@@ -167,7 +178,7 @@ export class Sharing {
   }
 }
 
-/** An abort ends the wait, and withdraws a job that has not been sent. */
+/** Puts a job into the lane, and waits for its outcome. An abort ends the wait, and withdraws an unsent job. */
 function join(lane: Lane, { body, headers, signal }: Single, tries: Tries): Promise<Outcome | undefined> {
   return new Promise((resolve) => {
     const abort = (): void => {
@@ -192,7 +203,7 @@ function release(lane: Lane): void {
   for (const waiter of lane.waiting.splice(0)) waiter.done();
 }
 
-/** Throws if the answer is cut, or the node has not read all jobs. They are then sent again. */
+/** Parses the answer for many jobs. It throws if the answer is cut or reports an error, so that they are sent again. */
 export function readLines(text: string, jobs: number): Stored[] {
   const lines = text.trimEnd().split("\n");
   const totals: { stored?: number; error?: string } = JSON.parse(lines.pop() as string);

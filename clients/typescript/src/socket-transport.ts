@@ -1,6 +1,9 @@
-// HTTP/1.1 on kept connections. A busy worker makes a call for every few jobs, and node:http
-// would take more CPU than all its other work. This file imports nothing of Node, so that
-// bundlers for other runtimes accept the main entry.
+// Sends HTTP/1.1 requests to the nodes over plain sockets, and keeps the connections open for the next request.
+//
+// A busy worker makes a call for every few jobs, and node:http would take more CPU for them than all of the
+// worker's other work. So workers always use this transport, and clients that enqueue use it where they can
+// (choose-transport.ts). Node's modules are loaded only when a connection is opened, so that bundlers for other
+// runtimes accept the package's main entry.
 
 import type { Socket } from "node:net";
 import { renewAuthorities } from "./authorities.js";
@@ -11,12 +14,13 @@ import { type HttpRequest, type HttpResponse, NotSent, noAnswer, type Route, typ
 
 const longestIdle = 4000; // common servers close an idle connection after 5 s
 
-/** Clients share these, so that a program which makes a client for each call keeps its connections. */
+/** The pools without TLS or proxy options. All clients share them, so even a new client reuses connections. */
 const directPools = new Map<string, Pool>();
 
 /**
- * With `hangUpTime`, an abort closes only the sending half of the connection, and an answer that comes
- * within so many milliseconds still counts.
+ * Returns a transport for the route. With `hangUpTime`, an abort closes only the sending half of the connection, and an
+ * answer that comes within so many milliseconds still counts. A worker uses that to end a poll without losing jobs that
+ * are already on their way.
  */
 export function socketTransport({ ca, caFile, cert, key, proxy }: Route, hangUpTime = 0): Transport {
   const pools = ca || cert || proxy ? new Map<string, Pool>() : directPools;
@@ -27,6 +31,7 @@ export function socketTransport({ ca, caFile, cert, key, proxy }: Route, hangUpT
     return pool.take().send(request, hangUpTime);
   };
   if (!caFile) return send;
+  // If a certificate is rejected and the CA file has changed meanwhile, try once more with the new file.
   return (request) => {
     const known = route.ca;
     return send(request).catch((error: unknown) => {
@@ -40,7 +45,7 @@ export function socketTransport({ ca, caFile, cert, key, proxy }: Route, hangUpT
 
 /** The connections to one node. */
 class Pool {
-  /** The last one was used last. */
+  /** The idle connections, with the most recently used one last. */
   readonly idle: Connection[] = [];
   /** What stands before and after the path in each request. */
   readonly beforePath: string;
@@ -142,7 +147,7 @@ class Connection {
     });
   }
 
-  /** A call that is under way fails with the error. */
+  /** Closes the connection. A call that is under way fails with the error. */
   close(error: Error): void {
     const at = this.#pool.idle.indexOf(this);
     if (at >= 0) this.#pool.idle.splice(at, 1);
@@ -153,7 +158,7 @@ class Connection {
   #textOf({ method, path, headers, body = "" }: HttpRequest): string {
     let head = `${method} ${this.#pool.beforePath}${path}${this.#pool.afterPath}`;
     for (const name in headers) head += `${name}: ${headers[name]}\r\n`;
-    // Some firewalls refuse a request without an agent, and some a GET with a length.
+    // Some firewalls refuse a request without a User-Agent, and some refuse a GET with a Content-Length.
     if (!headers["user-agent"]) head += "user-agent: node\r\n";
     if (body || /^(POST|PUT|PATCH)$/.test(method)) head += `content-length: ${Buffer.byteLength(body)}\r\n`;
     return `${head}\r\n${body}`;

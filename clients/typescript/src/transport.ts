@@ -1,5 +1,6 @@
-// One HTTP request, and the transport by fetch, which every runtime has. Workers use
-// socket-transport.ts. For producers, choose-transport.ts decides.
+// A Transport is a function that sends one HTTP request to one node. nodes.ts adds retries and failover on top of
+// it. This file defines the type, and implements it with `fetch`, which every runtime has. Workers use the faster
+// socket-transport.ts instead. For clients that enqueue, choose-transport.ts picks one of the two.
 
 import { after, durationWords } from "./duration.js";
 
@@ -30,9 +31,12 @@ export interface HttpResponse {
   contentType: string;
   retryAfter: string | undefined;
   location: string | undefined;
-  /** The header Kelpie-Other-Kinds of an empty poll. Only the socket transport reads it. */
+  /**
+   * The header Kelpie-Other-Kinds of an empty poll: the kinds of waiting jobs that the worker has not asked for. Only
+   * the socket transport reads it.
+   */
   otherKinds?: string;
-  /** The same for the header Kelpie-Held-By. */
+  /** The header Kelpie-Held-By of an empty poll: what holds waiting jobs back. Only the socket transport reads it. */
   heldBy?: string;
   text: string;
 }
@@ -51,7 +55,8 @@ export function fetchTransport(custom?: typeof fetch): Transport {
     const timer = after(timeout, () => stop.abort(noAnswer(timeout)));
     signal?.addEventListener("abort", abort);
     try {
-      // Next.js would keep the answers of GET requests, and a redirect would turn a POST into one.
+      // Without these options, Next.js would cache the answers to GETs, and a redirect would turn a POST into a
+      // GET.
       const init = { method, headers, body, signal: stop.signal, redirect: "manual", cache: "no-store" } as const;
       const response = await (custom ?? fetch)(node + path, init);
       return {

@@ -1,5 +1,10 @@
-// Tells the caller about values that JSON changes. A payload or a signal that would lose data is refused. A value
-// that arrives in another form, such as a Date as a string, gives one warning for its kind and class.
+// Tells the user about values that do not survive the trip through JSON.
+//
+// TypeScript's types promise that a handler gets what the caller has passed, but the value travels as JSON. A Date
+// arrives as a string, and an Error or an object with #private fields loses its content. Without a check, that
+// would show only later, in another process. So a payload or a signal that would lose data is refused with a
+// TypeError. A value that only changes its form gives one warning for each kind of job and class, unless a schema
+// converts it back.
 
 type Path = (string | number)[];
 type Visit = (value: unknown, path: Path) => void;
@@ -7,7 +12,7 @@ type Visit = (value: unknown, path: Path) => void;
 const warned = new Set<string>();
 const mostWarnings = 1000;
 
-/** Call it with what the schema, if there is one, makes of the value. */
+/** Gives the warnings for a value. If there is a schema, pass its output, so that restored parts give no warning. */
 type WarnOfChanges = (parsed?: { value: unknown }) => void;
 
 interface Use {
@@ -15,13 +20,16 @@ interface Use {
   /** What messages call the value. */
   root: string;
   advice: string;
-  /** A part of which nothing would arrive only gives a warning. */
+  /** If set, a part that would lose all its content gives a warning instead of an error. */
   allowsLoss?: boolean;
-  /** An object of which only some fields would arrive is refused too. */
+  /** If set, an object that would lose some of its fields is refused too. */
   mustBeWhole?: boolean;
 }
 
-/** Checks each value that is stored for a user, after toJson has accepted it. It returns nothing for plain data. */
+/**
+ * Checks a user's value that `toJson` has accepted. It throws if data would be lost. If parts only change their form,
+ * it returns the function that warns of them.
+ */
 export function checkValue(whole: unknown, use: Use): WarnOfChanges | undefined {
   const changes: [unknown, Path][] = [];
   findChanges(whole, [], (value, path) => {
@@ -48,11 +56,12 @@ export function checkData(kind: string, data: unknown, root = "data"): WarnOfCha
   return checkValue(data, { owner: `job ${kind}`, root, advice, mustBeWhole: true }) ?? (() => {});
 }
 
-/** The work of a handler is done, so a changed result only gives a warning. */
+/** Checks a handler's result. A problem only gives a warning, because the job's work is already done. */
 export function checkResult(result: unknown): void {
   checkValue(result, { owner: "a handler", root: "result", advice: "Return plain data.", allowsLoss: true })?.();
 }
 
+/** Calls `visit` for each part of a value that would arrive as another type. */
 function findChanges(value: unknown, path: Path, visit: Visit): void {
   if (typeof value === "bigint" && Number.isSafeInteger(Number(value))) visit(value, path);
   if (value === undefined && typeof path.at(-1) === "number") visit(value, path);
@@ -67,7 +76,7 @@ function findChanges(value: unknown, path: Path, visit: Visit): void {
   }
 }
 
-/** This file avoids instanceof, which fails for the objects of another realm, as in Jest. */
+/** Recognizes arrays and plain objects. `instanceof` would fail for the objects of another realm, as in Jest. */
 function isPlain(value: object): boolean {
   const prototype: object | null = Object.getPrototypeOf(value);
   return Array.isArray(value) || prototype === null || Object.getPrototypeOf(prototype) === null;
@@ -77,7 +86,7 @@ function tagOf(value: unknown): string {
   return Object.prototype.toString.call(value).slice(8, -1);
 }
 
-/** Built-in objects such as an Error or a Blob have their content where JSON does not look. */
+/** Reports whether JSON would drop the whole content of an object, as it does for an Error or a Blob. */
 function isLost(value: unknown): boolean {
   if (typeof value !== "object" || value === null) return false;
   if (tagOf(value) === "Date") return Number.isNaN(Number(value));
@@ -85,7 +94,7 @@ function isLost(value: unknown): boolean {
   return !["Object", "Number", "Boolean"].includes(tagOf(value)) && Object.keys(value).length === 0;
 }
 
-/** Returns the name of a field that JSON does not see, unless the object decides itself what it stores. */
+/** Returns the name of a field that JSON would drop. An object with its own `toJSON` is trusted. */
 function hiddenFieldOf(value: unknown): string | undefined {
   if (typeof value !== "object" || value === null || "toJSON" in value) return undefined;
   const hasMessage = tagOf(value) === "Error" && (value as Error).message !== "";
@@ -103,7 +112,7 @@ const privateUses = [
   /__privateGet\(this, _([\w$]+)\)/g,
 ];
 
-/** No reflection shows private fields, so this reads the source of the class, once. */
+/** Finds a private field in the source text of a class, because no reflection shows it. The answer is cached. */
 function privateFieldOf(prototype: object | null): string | undefined {
   if (prototype === null) return undefined;
   if (!privateFields.has(prototype)) {
@@ -116,7 +125,7 @@ function privateFieldOf(prototype: object | null): string | undefined {
   return privateFields.get(prototype);
 }
 
-/** A private method, an accessor and a static field hold no data of an instance. */
+/** Reports whether a private name is a field of the instances, and not a method, an accessor or a static field. */
 function holdsData(source: string, name: string): boolean {
   const member = `#${name.replaceAll("$", "\\$")}`;
   const isStatic = new RegExp(`\\bstatic\\s*${member}(?![\\w$])`).test(source);
@@ -124,7 +133,7 @@ function holdsData(source: string, name: string): boolean {
   return !isStatic && !isMethod;
 }
 
-/** Whether a schema has left a value of JSON at this place. It may also convert it, or leave it out. */
+/** Reports whether the schema's output still has plain JSON at this path, so the schema has not restored the value. */
 function staysJson(root: unknown, path: Path): boolean {
   const value = path.reduce((parent, key) => (parent as Record<string, unknown> | undefined)?.[key], root);
   if (typeof value === "object") return value === null || isPlain(value);

@@ -1,4 +1,6 @@
-// How a TestKelpie edits and copies a job.
+// Lets code under test edit and copy jobs in a TestKelpie, the in-memory stand-in for a Kelpie server. An edit or a
+// copy can change a job's payload, kind, priority or queue. The functions here refuse what a real node would
+// refuse, such as an edit of a running job, so that a test does not pass with a call that fails in production.
 
 import { parseJson, toJson } from "../json.js";
 import type { Entry } from "./entry.js";
@@ -13,7 +15,7 @@ export interface Changes {
   set_queue?: string;
 }
 
-/** @internal Returns why a node would refuse the edit. */
+/** @internal Returns the error response if a node would refuse the edit. */
 export function refuseEdit(entry: Entry, changes: Changes): Response | undefined {
   const { state, fields, queue } = entry.job;
   if (state !== "waiting" && state !== "delayed" && state !== "dead") return wrongState(entry);
@@ -24,7 +26,7 @@ export function refuseEdit(entry: Entry, changes: Changes): Response | undefined
   return refusePriority(changes);
 }
 
-/** @internal Returns why a node would refuse the copy. */
+/** @internal Returns the error response if a node would refuse the copy. */
 export function refuseCopy({ job: { state, fields } }: Entry, changes: Changes): Response | undefined {
   const isDeleted = (state === "completed" || state === "cancelled") && !fields.retention;
   if (!isDeleted || hasPayload(changes)) return refusePriority(changes);

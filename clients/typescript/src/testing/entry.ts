@@ -1,4 +1,6 @@
-// A job in the memory of a TestKelpie, and its waits for signals.
+// The record that a TestKelpie, the in-memory stand-in for a Kelpie server, keeps of each job. A test sees only the
+// part `job`. The rest is what a real node would keep for itself between attempts, such as saved values. The two
+// functions at the end move a job into and out of its wait for a signal (`job.waitFor`).
 
 import type { Attempt } from "../worker/attempt.js";
 import type { ReadInputs } from "../worker/flow-io.js";
@@ -13,22 +15,22 @@ export interface Entry {
   text: string;
   traceparent: string | undefined;
   saved: SavedMemory;
-  /** Of its last run. With the option overlap there are two. */
+  /** The attempts of the job's last run. With the option `overlap` there are two. */
   attempts?: Attempt[];
   step?: TestStep & { name: string };
-  /** Of a job that a flow on the server has started. It runs only while it has a lease. */
+  /** Set for a job of a flow, which the real test server has started. It runs only while it has a lease. */
   inFlow?: { leased: LeasedJob; readInputs: ReadInputs; hasEnded: boolean };
-  /** Of its last attempt. */
+  /** The outcome of the last attempt. */
   outcome?: Outcome;
-  /** Of the attempt that writes its output. */
+  /** The fence (the attempt's number) of the attempt that may write the job's output. */
   fence?: number;
-  /** Of the attempt that began its output. */
+  /** The fence of the attempt that began the output. */
   firstFence?: number;
-  /** It has waited or yielded since its last write, so its next attempt appends to the output. */
+  /** The job has waited or yielded since its last write, so its next attempt appends to the output. */
   outputGoesOn?: boolean;
 }
 
-/** @internal */
+/** @internal Makes the job wait for a signal, unless the signal is already there. */
 export function openWait({ job, saved }: Entry, name: string): void {
   job.state = "waiting";
   if (saved.signals.has(name)) return; // it came during the attempt
@@ -36,7 +38,7 @@ export function openWait({ job, saved }: Entry, name: string): void {
   Object.assign(job, { state: "delayed", waitsFor: name });
 }
 
-/** @internal Returns why a node would refuse the signal. */
+/** @internal Gives the job a signal, and wakes it if it waits for that signal. Returns the reason for a refusal. */
 export function endWait({ job, saved }: Entry, name: string, text: string): string | undefined {
   const refusal = saved.signal(name, text);
   if (!refusal && job.waitsFor === name) Object.assign(job, { state: "waiting", waitsFor: undefined });

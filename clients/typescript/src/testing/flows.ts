@@ -1,5 +1,12 @@
-// Runs the flows of a TestKelpie. The server decides which step starts when. Each job is leased from it, runs in
-// memory like any other with all its attempts, and is settled once. A job that waits is snoozed meanwhile.
+// Runs flows (workflows of several steps) in a TestKelpie with the option `flows`.
+//
+// A TestKelpie keeps ordinary jobs in memory, but it does not imitate the rules for which step starts when. So
+// flows are started on a real test server (server.ts). A drain leases each job of a flow from that server, runs it
+// in memory with all its attempts, and then reports one final outcome. A job that must wait, as for a signal, is
+// snoozed on the server meanwhile.
+//
+// The server starts the next step a moment after a job has ended. So the hard part is to know when a drain is done:
+// `#findBusy` tells a flow that is about to move on from a flow that waits for the test.
 
 import { ApiError, KelpieError } from "../errors.js";
 import { FlowHandle, type FlowInfo, listFlows, type StepInfo } from "../flow.js";
@@ -13,7 +20,7 @@ import type { Drain } from "./memory.js";
 import type { RecordedJob } from "./recorded.js";
 import { Server } from "./server.js";
 
-/** An open job of a running step. Without a state it is not in its queue yet. */
+/** An unfinished job of a running step. It has no `state` if it is not in its queue yet. */
 interface OpenJob {
   id: string;
   flow: string;
@@ -31,7 +38,7 @@ export class Flows {
   readonly #api: Api;
   /** The jobs that are snoozed on the server. */
   readonly #parked = new Set<RecordedJob>();
-  /** For each strict group with a dead job, the flow of that job. */
+  /** For each strict group that is blocked by a dead job, the flow of that job. */
   readonly #deadHeads = new Map<string, string | undefined>();
 
   constructor(binary: string) {
@@ -41,7 +48,10 @@ export class Flows {
     this.#api = { nodes: new Nodes(connection, (request) => server.send(request)), retryFor: 0 };
   }
 
-  /** Passes a call of the client on. Only a wait can be aborted: the start of the server may outlast a time-out. */
+  /**
+   * Passes a call of the client on to the server. Only a long poll can be aborted, because the start of the server may
+   * take longer than the timeout of an ordinary call.
+   */
   async fetch(path: string, { method = "GET", headers, body, signal }: RequestInit): Promise<Response> {
     const { status, contentType, text } = await this.#server.send({
       method,
@@ -57,7 +67,7 @@ export class Flows {
     return this.#server.close();
   }
 
-  /** Returns true after it has run jobs, and false once no flow can go on. */
+  /** Runs the due jobs of all flows. It returns true after it has run some, and false once no flow can go on. */
   async advance(drain: Drain): Promise<boolean> {
     for (const began = performance.now(); ;) {
       const flows: FlowInfo[] = [];
@@ -66,11 +76,12 @@ export class Flows {
       const busy = await this.#findBusy(flows, drain);
       if (!busy) break;
       if (performance.now() - began > longestStandstill) throw await this.#standstill(busy);
-      await this.#call("GET", `/v1/flows/${encodeURIComponent(busy)}?wait=5ms`); // a test may have fake timers
+      // the server waits, as timers may be fake
+      await this.#call("GET", `/v1/flows/${encodeURIComponent(busy)}?wait=5ms`);
     }
     for (const job of this.#parked) {
       if ((await this.#read(job)).state === "delayed") continue;
-      Object.assign(job, { state: "cancelled", waitsFor: undefined }); // with its flow
+      Object.assign(job, { state: "cancelled", waitsFor: undefined }); // its flow was cancelled
       this.#parked.delete(job);
     }
     return false;
@@ -107,7 +118,12 @@ export class Flows {
     if (job.state === "dead" && leased.order === "strict") this.#deadHeads.set(group, leased.flow);
   }
 
-  /** Returns a flow in which something is about to happen. It makes delayed jobs due. */
+  /**
+   * Returns the id of a flow in which something is about to happen, if there is one. It also makes delayed jobs due.
+   *
+   * A job does not count if it *rests*, which means that it waits for a signal or for the next drain, or has no handler
+   * in this drain. Nor does it count if it is blocked in an ordered group.
+   */
   async #findBusy(flows: FlowInfo[], drain: Drain): Promise<string | undefined> {
     const open: OpenJob[] = [];
     for (const { id, steps, cancelling } of flows) {
@@ -165,6 +181,7 @@ function pathOf({ queue, id }: { queue: string; id: string }): string {
   return `/v1/queues/${queue}/jobs/${encodeURIComponent(id)}`;
 }
 
+/** Ignores the error for a job that has ended or changed its state meanwhile, and throws any other error. */
 function unlessChanged(error: unknown): undefined {
   if (!(error instanceof ApiError && [404, 409].includes(error.status))) throw error;
 }

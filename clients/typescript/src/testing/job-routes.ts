@@ -1,11 +1,14 @@
-// How a TestKelpie answers the calls of a job's handle.
+// Answers the calls of a JobHandle in a TestKelpie, the in-memory stand-in for a Kelpie server. The handle is the
+// real one, and sends HTTP requests to read, cancel, reschedule, retry or signal its job. These functions apply
+// each request to the job in memory. They build the response that a node would give, so that the handle throws the
+// same errors as in production.
 
 import { millis } from "../duration.js";
 import { toJson } from "../json.js";
 import type { JobIo } from "../worker/attempt.js";
 import { type Entry, endWait } from "./entry.js";
 
-/** @internal The action is the part of the path after the id. */
+/** @internal Answers a call for one job. `action` is the part of the path after the job's id, such as "cancel". */
 export function answerJob(entry: Entry, action: string | undefined, body: string): Response {
   if (!action) return show(entry);
   if (action === "cancel") return cancel(entry);
@@ -21,7 +24,10 @@ function show({ job }: Entry): Response {
   return answer(200, toJson({ kind, state, result, errors, progress }, { bigint: true }));
 }
 
-/** @internal A new attempt begins the output of its job anew, unless the job has waited or yielded. */
+/**
+ * @internal Returns where an attempt's `job.write` goes. A new attempt replaces the output of earlier attempts, unless
+ * the job has only waited or yielded.
+ */
 export function outputTo(entry: Entry, fence: number): JobIo["output"] {
   const { job } = entry;
   entry.fence = fence;

@@ -1,3 +1,10 @@
+// The core of a TestKelpie: it keeps jobs in memory in place of a Kelpie server, and runs them when the test asks.
+//
+// The code under test uses the real client, whose `fetch` is replaced by `Memory.fetch`. That method answers the
+// few routes that enqueue and control jobs. `Memory.drain` then plays both node and worker. It runs each job
+// through the worker's real handlers and middleware, and applies the outcome as a node would, but without waiting
+// for delays and retries. Its options provoke what is rare in production, such as an attempt that runs twice.
+
 import type { SentJob } from "../flow.js";
 import { parseJson, toJson } from "../json.js";
 import { type Meta, metaFault } from "../meta.js";
@@ -17,10 +24,10 @@ import { nextCall, TestList } from "./many.js";
 import type { DrainOptions, RecordedJob, TestStep } from "./recorded.js";
 import { parseAll, SavedMemory } from "./saved.js";
 
-/** @internal One call of drain, for the flows of the server. */
+/** @internal What flows.ts needs from the running drain, to run the jobs of flows. */
 export interface Drain {
   kinds: string[];
-  /** Says whether the job waits for a signal or for the next drain. */
+  /** Says whether the job *rests*: it waits for a signal, or for the next drain. */
   rests(queue: string, id: string): boolean;
   /** Runs the job until it ends or rests. The signals are those that the server has for it. */
   runStep(
@@ -64,9 +71,9 @@ const syncPath = /^\/v1\/apps\/([^/]+)\/schedules$/;
 const defaultAttempts = 3;
 const usualTimeout = 30 * 60_000;
 
-/** Only the options of drain move a job, and they do so after a save or once. */
+/** No job yields because of time in a test. Only the options of `drain` make it yield, after a save or a `once`. */
 const timing: JobIo["timing"] = async () => unhurried;
-/** Tests compare the logs of their jobs and workers, so a warning goes to the process. */
+/** Warnings go to the process and not to a log, because tests compare the logs of their jobs and workers. */
 const warn: JobIo["warn"] = (job, { topic, text }) => warnOnce(`${topic} ${job.kind}`, `job ${job.kind}: ${text}`);
 
 /** @internal The jobs of a TestKelpie, behind the few routes of the API that producers use. */
@@ -77,7 +84,7 @@ export class Memory {
   readonly flows = new Map<string, Record<string, unknown>[]>();
   readonly #keys = new Map<string, string>(); // the id for a queue and an idempotency key
   readonly #rows = new Set<string>(); // the uuid of each row that has come from an outbox
-  #obeysKeys = false; // since a drain with twice or overlap
+  #obeysKeys = false; // idempotency keys count only after a drain with twice or overlap
   #fence = 0;
 
   jobs(): RecordedJob[] {
@@ -98,7 +105,10 @@ export class Memory {
     return this.jobs().at(-1) as RecordedJob;
   }
 
-  /** Returns false if the row has come before. As with a relay, a row whose id is taken makes no job. */
+  /**
+   * Stores the job of an outbox row, and returns false if that row was stored before. As with a real relay, a row whose
+   * id is taken makes no job.
+   */
   storeRow(uuid: string, text: string, traceparent: string | undefined): boolean {
     if (this.#rows.has(uuid)) return false;
     this.#store(text, traceparent);
@@ -167,13 +177,13 @@ export class Memory {
     return answer(201, JSON.stringify({ id, queue: changes.set_queue ?? entry.job.queue }));
   }
 
-  /** `more` finds work elsewhere, and says whether it has found any. */
+  /** Runs jobs until none is due. `more` looks for jobs in the outbox and in flows, and says whether it found any. */
   async drain(handlers: Handlers, options: DrainOptions, more: (drain: Drain) => Promise<boolean>): Promise<void> {
     const { interruptions = 0, timeOutWaits, twice = false, overlap = false } = options;
     this.#obeysKeys = twice || overlap;
     const kinds = handlers.kinds();
     const calls = new Map<Entry, CallSaved>(); // of the jobs that this drain has reached
-    /** Ends the delay of a job at the first visit, and says whether the job is due. */
+    /** Says whether the job is due. Its delay is skipped only once per drain, so that a snooze cannot loop. */
     const reach = (entry: Entry): boolean => {
       const { job } = entry;
       if (job.state === "delayed" && !job.waitsFor && !calls.has(entry)) job.state = "waiting";
@@ -296,7 +306,7 @@ export class Memory {
     return new Attempt(leased, { ...io, output: outputTo(entry, leased.fence), readInputs, timing, warn });
   }
 
-  /** Returns the attempts that start together. Only the last one counts. */
+  /** Returns the attempts that start together: with `overlap`, a stale attempt and the real one, which is last. */
   #newAttempts(entry: Entry, handlers: Handlers, callSaved: CallSaved, { overlap }: DrainOptions): Attempt[] {
     const { job } = entry;
     const report = (_: Attempt, { progress, log }: Report): void => {
@@ -308,6 +318,7 @@ export class Memory {
     return stale && current.maxAttempts > 1 ? [stale, current] : [current];
   }
 
+  /** Runs one attempt of a job, and changes the job's state by the outcome. */
   async #run(entry: Entry, handlers: Handlers, callSaved: CallSaved, options: RunOptions): Promise<void> {
     const { job } = entry;
     entry.attempts = this.#newAttempts(entry, handlers, callSaved, options);
@@ -340,19 +351,23 @@ function maxAttemptsOf(job: RecordedJob, handlers: Handlers): number {
   return Number(job.fields.max_attempts ?? handlers.optionsOf(job.kind).maxAttempts ?? defaultAttempts);
 }
 
-/** A stale attempt has read its values before it lost the job. It learns of the loss at its first save. */
+/**
+ * Returns the connection of a stale attempt, which acts as if its job had been given to another worker. It has read its
+ * saved values before that, and learns of the loss at its first save.
+ */
 function staleIo({ saved }: Entry): Pick<JobIo, "report" | "callSaved"> {
   const stored = saved.read();
   return { report: () => {}, callSaved: async (_, write) => (write ? { stop: "lost" } : { stored, isTest: true }) };
 }
 
-/** What the server learns of a job of a flow. */
+/** Returns the outcome to report to the server for a job of a flow. A job that rests is snoozed there. */
 function outcomeOf({ job, outcome }: Entry): Outcome {
   if (job.state === "completed") return outcome as Outcome;
   if (job.state === "dead") return `"outcome":"dead","error":${JSON.stringify(job.errors.at(-1))}`;
   return '"outcome":"snoozed","after":"24h"';
 }
 
+/** Returns the function that loads and saves a job's values. It also causes the interruptions that a test asks for. */
 function savedOf({ job, saved }: Entry, interruptions: number, twice: boolean): CallSaved {
   let saves = 0;
   return async (attempt, write) => {
@@ -368,7 +383,7 @@ function savedOf({ job, saved }: Entry, interruptions: number, twice: boolean): 
   };
 }
 
-/** Answers as a node without schedules would. No schedule fires. */
+/** Answers a sync of schedules as a node without any schedules would. No schedule ever fires in a test. */
 function answerSync(app: string, body: string): Response {
   const { revision, schedules } = JSON.parse(body) as { revision: string; schedules: { name: string }[] };
   const added = schedules.map(({ name }) => name).sort();

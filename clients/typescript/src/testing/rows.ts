@@ -1,5 +1,8 @@
-// Moves the rows of an outbox into a TestKelpie. It reads them through the connection of the application,
-// so it also sees the rows of a transaction that the test never commits.
+// Turns the rows of an outbox table into jobs of a TestKelpie.
+//
+// With an outbox, an application writes its jobs as rows in its own database transaction, and in production a
+// node's *relay* enqueues the committed rows. This file takes the relay's place in a test. It reads through the
+// application's own connection, so it also sees the rows of a transaction that the test never commits.
 
 import { KelpieError } from "../errors.js";
 import { parseJson } from "../json.js";
@@ -18,12 +21,14 @@ interface Row {
   options: string | null;
 }
 
-/** @internal Returns how many rows it has moved. A bad row stays in the table, and so do those after it. */
+/**
+ * @internal Stores and deletes each row, and returns how many were new. A bad row throws, and stays with all after it.
+ */
 export async function moveRows(outbox: Outbox, query: Query, memory: Memory): Promise<number> {
   const { table, dialect } = outbox.describe();
   const columns = "seq, uuid, kind, queue, payload, options";
   const rows = rowsOf(await query(`SELECT ${columns} FROM ${table} WHERE error IS NULL ORDER BY seq`));
-  // Some drivers refuse a statement without rows in the call that returns rows.
+  // Some drivers refuse to run a statement that returns no rows through their function for queries.
   const returning = dialect === "mysql" ? "" : " RETURNING seq";
   let moved = 0;
   for (const row of rows) {
@@ -37,6 +42,7 @@ export async function moveRows(outbox: Outbox, query: Query, memory: Memory): Pr
   return moved;
 }
 
+/** Finds the rows in what the driver has returned: an array, pg's `{ rows }`, or mysql2's `[rows, fields]`. */
 function rowsOf(answer: unknown): Row[] {
   const list = (answer as { rows?: unknown } | undefined)?.rows ?? answer;
   const rows = Array.isArray(list) && Array.isArray(list[0]) ? list[0] : list;

@@ -1,16 +1,18 @@
-// The `kelpie dev` of a TestKelpie. Node's modules are loaded late, so tests without flows run in any runtime.
+// Starts a real Kelpie server, `kelpie dev`, for a TestKelpie with the option `flows`. Only a real server can
+// decide which step of a flow starts when. The server exits when its stdin closes, so it never outlives the tests.
+// Node's modules are loaded only when they are needed, so that tests without flows run in any runtime.
 
 import type { ChildProcessWithoutNullStreams as Child } from "node:child_process";
 import type { Socket } from "node:net";
 import { socketTransport } from "../socket-transport.js";
 import type { HttpRequest, HttpResponse } from "../transport.js";
 
-// Without workers, the sample kinds of the node take no job.
+// "--workers off" keeps the server's built-in sample handlers from taking jobs.
 const args = "dev --json --stop-on-eof --http 127.0.0.1:0 --workers off --log-level warn".split(" ");
 const longestCall = 120_000;
 const keptLog = 2000;
 
-/** @internal Returns the path of the server. */
+/** @internal Returns the path of the program kelpie: from KELPIE_BINARY, the npm package, or the PATH. */
 export function findBinary(): string {
   const { accessSync, constants, statSync } = process.getBuiltinModule("node:fs");
   const { delimiter, resolve } = process.getBuiltinModule("node:path");
@@ -42,11 +44,11 @@ function packagedBinary(from: string): string | undefined {
   return (load("@kelpiehq/server") as { binaryPath(): string }).binaryPath();
 }
 
-/** @internal It starts at once, and ends with this process at the latest. */
+/** @internal A `kelpie dev` process. The constructor starts it, and it ends with this process at the latest. */
 export class Server {
   readonly #child: Child;
   readonly #api: Promise<string | undefined>;
-  /** Says why. */
+  /** Resolves with the reason when the server has ended. */
   readonly #ended: Promise<string>;
   readonly #transport = socketTransport({});
   #hasEnded = false;
@@ -80,7 +82,7 @@ export class Server {
     });
   }
 
-  /** A failure comes as a refusal, which no client repeats. */
+  /** Sends a request to the server. A failure is returned as a refusal, so that the client does not keep retrying. */
   send(request: Pick<HttpRequest, "method" | "path" | "headers" | "body" | "signal">): Promise<HttpResponse> {
     return this.#keepingAlive(async () => {
       const node = await this.#api;

@@ -1,18 +1,26 @@
-// All times are milliseconds. A job that has waited for 100 goes back, so the upper bounds stay below that.
-const leastReach = 20; // of the work that a worker holds beyond its slots
+// Decides how many jobs a worker prefetches, so that its slots do not idle while it polls a node for more.
+//
+// Suppose that a worker has 8 slots, its jobs take 2 ms, and a poll takes 1 ms. It should then hold 20 ms of work
+// in reserve, which is 80 jobs. That time is called the *reach*. It grows to 50 ms if polls are slow. Longer jobs
+// are not prefetched, here from 20 ms on, because they gain little from it.
+//
+// All times are in milliseconds. A prefetched job that has waited for 100 ms is given back, so the upper bounds
+// stay below that.
+
+const leastReach = 20;
 const mostReach = 50;
 const pollsInReach = 4; // the next poll begins when half is left, and may wait behind another write
 const longestJob = 70;
-const pollsInLongestJob = 10; // a longer job loses under a tenth by waiting for a poll
+const pollsInLongestJob = 10; // a job that takes longer loses under a tenth of its time to a poll
 const pollTimeStep = 0.5; // the most that one poll adds to the estimate
 const mostAhead = 200;
-const unknownTime = 100; // so about a dozen short jobs must end before the worker asks ahead
-const recovery = 0.05; // of the limit, for each job
+const unknownTime = 100; // assumed for a job at first, so about a dozen short jobs must end before any prefetch
+const recovery = 0.05; // how much the limit rises again with each job that ends
 
-/** Says how many jobs should wait for a slot, so that a worker with short jobs does not wait for the network. */
+/** Estimates from the times of recent jobs and polls how many jobs to prefetch. */
 export class Ahead {
-  #mean = unknownTime; // of a handler
-  #limit = mostAhead; // handlers that compute take turns, so more slots do not make them faster
+  #mean = unknownTime; // the average time of a handler
+  #limit = mostAhead; // lowered by `missed`, since handlers that compute get no faster with more slots
   #pollTime = 0;
   #hasMissed = false; // since the last job has ended
 
@@ -23,12 +31,18 @@ export class Ahead {
     this.#hasMissed = false;
   }
 
-  /** Notes the time of a poll that has got all it asked for. It may have waited for jobs, so a long time counts little. */
+  /**
+   * Notes the duration of a poll that has returned as many jobs as it asked for. Such a poll may still have waited for
+   * jobs, so the estimate falls at once, but rises slowly.
+   */
   polled(ms: number): void {
     this.#pollTime = Math.min(ms, this.#pollTime + pollTimeStep);
   }
 
-  /** Notes that jobs have waited in vain. One slow handler counts once, even if it holds up several answers. */
+  /**
+   * Notes that prefetched jobs were given back without starting, and halves the limit. One slow handler counts once,
+   * even if it holds up the jobs of several polls.
+   */
   missed(concurrency: number): void {
     if (this.#hasMissed) return;
     this.#hasMissed = true;

@@ -1,18 +1,22 @@
-// Each leased job has one number in memory that both threads share. It decides their races: a job
-// starts or is given back, and it ends in time or times out, but never both. The other thread can
-// read it while a handler blocks the main one.
+// A worker has two threads that act on the same jobs: the main thread runs handlers, and a background thread
+// watches the clock (see protocol.ts). They can race. The main thread may start a job just when the background
+// thread gives it back for being late, or finish it just when it times out.
+//
+// So each job has a *cell*: one number in shared memory that holds the job's state. A thread changes it with an
+// atomic compare-and-swap, and only the thread that succeeds may act. The background thread can also read the cell
+// while a handler blocks the main thread, when no message would get through.
 
 export const State = {
   waiting: 0,
-  /** It waits for a stopped handler of the same job or ordered group. */
+  /** The job waits until a stopped handler of the same job, or of the same ordered group, has returned. */
   parked: 1,
   givenBack: 2,
   running: 3,
-  /** Its time is over, and its handler still runs. */
+  /** The job's time is over, but its handler still runs. */
   timedOut: 4,
-  /** It has completed, with nothing more to tell. That needs no message. */
+  /** The job has completed, with no result or anything else to report. So the cell is enough, without a message. */
   completed: 5,
-  /** Its handler has returned, and a message has the outcome. */
+  /** The handler has returned, and the outcome travels in a message. */
   ended: 6,
 } as const;
 
@@ -39,7 +43,7 @@ export class Cell {
    * job by this number and not by its lease, because V8 needs far more time for a new string as a key.
    */
   readonly serial: number;
-  /** Of its job, by Date.now(). */
+  /** When the job has arrived from a node, by Date.now(). */
   readonly arrival: number;
 
   constructor({ states, firstSerial, arrival }: Cells, index: number) {
@@ -53,12 +57,12 @@ export class Cell {
     return Atomics.load(this.#cells, this.#index);
   }
 
-  /** Reports whether it had the first state. */
+  /** Changes the state to `to` if it is `from`, and reports whether it has done so. */
   move(from: number, to: number): boolean {
     return Atomics.compareExchange(this.#cells, this.#index, from, to) === from;
   }
 
-  /** Reports whether the job was still there to start or to give back. */
+  /** Changes the state of a job that has not started, and reports whether the job was still waiting or parked. */
   take(to: number): boolean {
     return this.move(State.waiting, to) || this.move(State.parked, to);
   }

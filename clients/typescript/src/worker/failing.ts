@@ -1,28 +1,35 @@
-// Finds a thread that keeps failing the jobs that the other threads of its kind complete. A thread that
-// fails at once is always free, so it also gets most of a burst of bad jobs. Replacements are therefore rare
-// unless another thread has completed a job that began after the failures did.
+// Finds a handler's thread that keeps failing jobs that the other threads of the same kind complete.
+//
+// A thread can break without crashing, for example if a connection that its module keeps has gone bad. It then
+// fails each job at once, so it is always free and gets most of the new jobs. But a healthy thread that meets a
+// burst of bad jobs looks just the same.
+//
+// So a thread is compared with the others after it has failed 3 different jobs in a row. It is replaced if another
+// thread has completed a job that began after those failures did, but at most 3 threads a minute. Without that
+// evidence it is replaced only if at least half of the threads have no failures, and no thread was replaced in the
+// last 10 minutes.
 
 const leastRow = 3; // failed jobs in a row, before a thread is compared with the others
 const minute = 60_000;
-const mostPerMinute = 3; // replacements; each attempt of one job may break a thread
-const suspicionEvery = 10 * minute; // so long after a replacement, the next needs a newer job that has completed
-const keptJobs = 1000; // that a thread has failed
+const mostPerMinute = 3; // replacements; each attempt of one job may break another thread
+const suspicionEvery = 10 * minute; // the time after a replacement in which the next one needs evidence
+const keptJobs = 1000; // how many ids of failed jobs are remembered for each thread
 
-/** @internal What one thread has done. */
+/** @internal The recent successes and failures of one thread. */
 export class Standing {
   /** How many different jobs it has failed since it last completed one. */
   row = 0;
   /** When that row began. */
   failingSince = 0;
-  /** When the last job that it completed began. */
+  /** When the last job that the thread has completed was started. */
   completedStart = 0;
-  /** The ids of jobs, oldest first. */
+  /** The ids of the jobs that the thread has failed, oldest first. */
   readonly failed = new Set<string>();
 }
 
 /** @internal Compares the threads of one kind. Its callers pass the time. */
 export class Comparison {
-  /** When a completion last ended a row of each length. */
+  /** For each length of a row of failures: when such a row last ended with a completed job. */
   readonly #endedRows = new Map<number, number>();
   #replacedAt: number[] = [];
 
@@ -32,7 +39,7 @@ export class Comparison {
     thread.completedStart = startedAt;
   }
 
-  /** Returns whether the thread must be replaced. `all` includes it. */
+  /** Counts a failed job, and returns whether the thread must be replaced. `all` includes that thread. */
   countFailure(thread: Standing, id: string, all: Standing[], now: number): boolean {
     if (thread.row === 0) thread.failingSince = now;
     if (thread.row === 0 || !thread.failed.has(id)) thread.row++;
@@ -43,7 +50,10 @@ export class Comparison {
     return true;
   }
 
-  /** Where many jobs are bad, healthy threads have long rows too. */
+  /**
+   * Returns how many failures in a row make a thread suspicious. Where many jobs are bad, healthy threads have long
+   * rows too. If a thread has completed a job after 4 failures within the last minute, the limit is 3 + 2 * 4 = 11.
+   */
   #limit(now: number): number {
     for (const [length, at] of this.#endedRows) if (now - at > minute) this.#endedRows.delete(length);
     return leastRow + 2 * Math.max(0, ...this.#endedRows.keys());

@@ -1,4 +1,6 @@
-// What the handler of a step gets from its flow, and adds to it.
+// Connects the handler of a step to its flow (a workflow of several steps). The handler can read the results of
+// earlier steps, which are fetched from a node page by page. And it can add jobs to later steps with `job.add`.
+// Those jobs are only collected here, and travel with the attempt's outcome, so that a failed attempt adds nothing.
 
 import { encodeData } from "../definition.js";
 import { ApiError, BadInput, Unavailable } from "../errors.js";
@@ -15,14 +17,14 @@ export interface InputsPage {
   next?: string | undefined;
 }
 
-/** @internal Its errors are outcomes: Snooze or Discard. */
+/** @internal Fetches one page of inputs. It throws a Snooze if a later try may work, and otherwise a Discard. */
 export type ReadInputs = (request: { lease: string; step: string | undefined; cursor?: string }) => Promise<InputsPage>;
 
 const inputsPause = 2000; // until a job whose inputs could not be read runs again
 const mostAdded = 10_000;
 const mostAddedBytes = 1 << 20;
 
-/** @internal For each page it asks each node at most once. */
+/** @internal Returns a ReadInputs that asks each node at most once for each page. */
 export function inputsFrom(nodes: Nodes, logger: Logger): ReadInputs {
   return async (request) => {
     const call = { method: "POST", path: "/v1/lease/inputs", body: JSON.stringify(request), askAll: true, read };
@@ -58,7 +60,7 @@ export class Added {
     this.#steps = steps;
   }
 
-  /** Throws a Discard if a node would refuse the job. */
+  /** Adds a job. It throws a Discard if a node would refuse that job. */
   add(step: string, data: unknown): void {
     try {
       if (!this.#steps.includes(step)) throw new Error("it is not in addsTo of this job's step");

@@ -1,11 +1,16 @@
-// Finds the module of a handler, and starts a thread that can load it.
+// Starts the worker thread for a handler that is given as the URL of a module, which is how CPU-bound handlers run.
+//
+// The thread's own code (thread/handler.ts) is passed as a string, because an application's bundler would leave a
+// separate file behind. If the handler's module is TypeScript, the thread also needs the process's loader, so it is
+// started in another way than for JavaScript.
 
 import { existsSync } from "node:fs";
 import { Worker as Thread } from "node:worker_threads";
 import { handlerSource } from "./thread-source.js";
 
-// Node applies --import to a thread from a URL, but not to one with `eval`. The URL is short, because errors
-// quote it. A bundle in the ES format needs the global require for its CommonJS dependencies.
+// The start of a thread for TypeScript. Node applies --import, and so the loader, to a thread that starts from a
+// URL, but not to a thread with `eval`. The URL contains only this short code, because errors quote it. The global
+// `require` serves the CommonJS dependencies of a bundle in the ES format.
 const starter = `
 import { createRequire } from "node:module";
 import { compileFunction } from "node:vm";
@@ -13,10 +18,11 @@ import { workerData } from "node:worker_threads";
 globalThis.require ??= createRequire(process.cwd() + "/");
 compileFunction(workerData.source, ["importModule"], { filename: "kelpie-thread" })((url) => import(url));`;
 
-// JavaScript needs no loader. Other preloaded modules must not run again for it, since one may open a port.
+// The start of a thread for JavaScript, which needs no loader. It uses `eval`, so that other preloaded modules do
+// not run again, since such a module may open a port.
 const plainStarter = `((importModule) => {${handlerSource}\n})((url) => import(url));`;
 
-/** @internal As in an import of TypeScript, hash.js stands for hash.ts until that is compiled. */
+/** @internal Returns the URL to import. As in TypeScript's imports, hash.js stands for hash.ts if only that exists. */
 export function findModule(module: URL): string {
   if (module.protocol !== "file:") return module.href;
   for (const extension of ["$&", ".$1ts", ".tsx"]) {

@@ -1,4 +1,9 @@
-// The messages between a worker and the thread of a handler.
+// The messages between the main thread and a thread that runs a CPU-bound handler (see handler-threads.ts).
+//
+// The main thread sends a job, and perhaps a stop. The handler's thread has no connection to the nodes. So it
+// passes on what the handler does with its job, such as a log line or a save, and finally sends the result or the
+// error. An error loses its class when it is copied between threads. It is therefore packed into plain fields, from
+// which the main thread rebuilds a Discard, a RetryIn or a Snooze.
 
 import { fullQueueOf } from "../full-queue.js";
 import { Discard, RetryIn, Snooze } from "../outcomes.js";
@@ -14,12 +19,12 @@ import { JobSuspended, type SavedAnswer, type Write } from "./saved.js";
 export type ToHandler =
   | { type: "run"; job: LeasedJob; keepsResult: boolean }
   | { type: "stop"; reason: StopReason }
-  /** Of a call "inputs", "saved" or "timing". */
+  /** The answer to the message "inputs", "saved" or "timing" that has the same number in `call`. */
   | { type: "answer"; call: number; value?: InputsPage | SavedAnswer | Timing; error?: SentError };
 
 /** @internal */
 export type FromHandler =
-  /** Its place under /proc. */
+  /** The thread's path under /proc, where Linux lists the programs that the thread has started. */
   | { type: "task"; task: string }
   | { type: "program"; pid: number; running: boolean }
   /** A SIGTERM from outside has ended a program of the job. */
@@ -32,7 +37,9 @@ export type FromHandler =
   | { type: "saved"; call: number; write: Write | undefined }
   | { type: "timing"; call: number }
   | { type: "warning"; warning: Warning }
-  /** The result is JSON. With isEnding, no middleware can catch the error. */
+  /**
+   * The handler has ended. `result` is JSON. `isEnding` means that the error stands even if a middleware catches it.
+   */
   | {
       type: "end";
       result?: string;
@@ -43,7 +50,7 @@ export type FromHandler =
       place?: string;
     };
 
-/** @internal A copy between threads would lose the class of an error. */
+/** @internal An error as plain data. */
 export interface SentError {
   outcome: "discard" | "retry" | "snooze" | undefined;
   delay: number;
@@ -52,7 +59,7 @@ export interface SentError {
   message: string;
   /** Such as ECONNRESET, for retryOn. */
   code?: string | number;
-  /** The message of a QueueFull behind it. */
+  /** The message of a QueueFull among the error's causes: see full-queue.ts. */
   fullQueue?: string;
   stack: string | undefined;
   cause: SentError | undefined;

@@ -1,3 +1,10 @@
+// Runs CPU-bound handlers in worker threads, for `worker.handle(job, new URL(...))`.
+//
+// On the main thread, such a handler would block all other jobs, and nothing could stop it. In its own thread it
+// blocks only itself. If it ignores a timeout or a cancel for 500 ms, the thread is terminated, together with the
+// programs that it has started. Schemas and middleware still run on the main thread. This file is the main thread's
+// side, and thread/handler.ts is the other side.
+
 import type { Worker as Thread } from "node:worker_threads";
 import { parseJson } from "../json.js";
 import { Snooze } from "../outcomes.js";
@@ -15,9 +22,9 @@ import type { Logger } from "./settings.js";
 import { noteTerminated } from "./sigterm.js";
 import { readStack } from "./thread-stack.js";
 
-const endAfter = 500; // for the finally blocks of a stopped handler
-const lookAfter = 50; // by then a handler that sees its stop has mostly returned
-const noteEvery = 250; // nothing announces the program of an execSync
+const endAfter = 500; // milliseconds for the finally blocks of a stopped handler
+const lookAfter = 50; // until its stack is read; a handler that notices its stop has usually returned by then
+const noteEvery = 250; // how often /proc is checked for programs, because execSync announces none
 let threads = 0;
 const crashes = new WeakSet<object>();
 
@@ -26,7 +33,7 @@ export function isCrash(error: unknown): boolean {
   return crashes.has(error as object);
 }
 
-/** @internal Runs the default export of a module in threads. Each has one job at a time, and is kept for the next. */
+/** @internal The threads of one kind of job. Each runs one job at a time, and is kept for the next job. */
 export class HandlerThreads {
   readonly #module: string;
   readonly #keepsResult: boolean;
@@ -62,7 +69,7 @@ export class HandlerThreads {
     }
   }
 
-  /** A retry prefers a thread that has not failed it. */
+  /** Takes an idle thread. For a retry, it prefers a thread that has not failed this job. */
   #takeIdle({ id }: Attempt): HandlerThread | undefined {
     if (!this.#idle.every(({ isUsable }) => isUsable)) this.#idle = this.#idle.filter(({ isUsable }) => isUsable);
     const at = this.#idle.findLastIndex(({ standing }) => !standing.failed.has(id));
@@ -82,9 +89,10 @@ export class HandlerThreads {
   }
 }
 
+/** One thread, as the main thread sees it. */
 class HandlerThread {
   hasEnded = false;
-  /** Its module may be broken, after an uncaught error or many failures. So it gets no more jobs. */
+  /** The thread gets no more jobs, because its module may be broken after an uncaught error or many failures. */
   isSpoiled = false;
   readonly standing = new Standing();
   readonly #thread: Thread;
@@ -103,7 +111,7 @@ class HandlerThread {
       if (typeof error === "object" && error) crashes.add(error);
       this.#running?.reject(error);
     };
-    // The thread outlives its first job.
+    // The thread outlives its first job, so it must not inherit that job's async context.
     this.#thread = currentJob.exit(() => startHandlerThread(module, this.#name));
     this.#thread.on("message", (message: FromHandler) => {
       if (message.type !== "lateError") return this.#receive(message);
@@ -154,7 +162,9 @@ class HandlerThread {
     }
   }
 
-  /** A thread inside a native call ends only after that, so its programs go first. */
+  /**
+   * Terminates the thread. Its programs are ended too, because a thread inside execSync ends only when that returns.
+   */
   async end(): Promise<void> {
     const ended = this.#thread.terminate();
     this.#endPrograms();

@@ -1,3 +1,7 @@
+// The entry "@kelpiehq/client/worker", for the processes that run jobs. It is separate from the main entry because
+// a worker needs Node's threads and child processes, which code that only enqueues should not have to load or
+// bundle.
+
 export { Discard, RetryIn, Snooze } from "../outcomes.js";
 export type { ErrorHook, Handler, Middleware } from "./handlers.js";
 export { type Job, JobStopped, type StopReason, TimedOut } from "./job.js";

@@ -1,8 +1,16 @@
+// Decides when a worker polls a node for jobs, and how many jobs it asks for.
+//
+// A *lane* is a set of queues that share a number of slots, where each slot runs one job at a time. Suppose that a
+// lane has 10 slots, and 7 are taken. Its next poll asks for 3 jobs. If jobs are short, it also asks for some jobs
+// *ahead*: these are prefetched, and wait in the lane until a slot is free (see ahead.ts). A node does not give
+// jobs ahead from every queue, so a lane without a free slot polls only if its last answer suggests that it will
+// get some.
+
 import { Ahead } from "./ahead.js";
 import { type Cell, State } from "./cell.js";
 import { type LeasedJob, maxLeases, type Poll } from "./protocol.js";
 
-/** A job that has not started. The other thread may give it back at any moment. */
+/** A job that has not started. The background thread may give it back to its queue at any moment. */
 export interface Ticket {
   job: LeasedJob;
   cell: Cell;
@@ -13,8 +21,8 @@ function isHere({ cell }: Ticket): boolean {
 }
 
 /**
- * If the free slots fill a poll, its answer does not show whether the queue gives jobs ahead. After so
- * many such answers a lane tries it. More tries would slow down a queue that gives none.
+ * A poll returns at most 100 jobs. If the free slots alone fill it, the answer does not show whether the queue gives
+ * jobs ahead. So a lane tests that after every 16th such answer. More tests would slow down a queue that gives none.
  */
 const tryAheadEvery = 16;
 
@@ -28,19 +36,20 @@ export class Lane {
   /** Starts that wait for their turn of the event loop. */
   starting = 0;
   waiting: Ticket[] = [];
+  /** Jobs that wait until a stopped handler of the same job, or of the same ordered group, has returned. */
   parked: Ticket[] = [];
-  /** The open ones. If there are two, they are equal: see #secondPoll. */
+  /** The polls that have no answer yet. If there are two, they are equal: see #secondPoll. */
   readonly polls: Poll[] = [];
-  #hasBacklog = false; // the last answer had jobs to wait
-  #wasFull = false; // it had as many jobs as a poll can get
-  #fullForSlots = 0; // counts such answers that had no room for a job ahead
+  #hasBacklog = false; // the last answer suggests that a poll would get jobs ahead
+  #wasFull = false; // the last answer had as many jobs as a poll can get
+  #fullForSlots = 0; // counts the full answers without a job ahead, for tryAheadEvery
 
   constructor(
     readonly queues: readonly string[],
     public concurrency: number,
   ) {}
 
-  /** Ends an open poll, which took so many milliseconds. */
+  /** Takes the answer to an open poll, which took so many milliseconds. */
   receive(tickets: Ticket[], took: number): void {
     const { max = 0, ahead = 0 } = this.polls.pop() ?? {};
     if (tickets.length === max + ahead) this.ahead.polled(took);
@@ -50,7 +59,9 @@ export class Lane {
     if (!tickets.every(isHere)) this.dropGivenBack();
   }
 
-  /** Takes the oldest waiting job. The message that jobs were given back may still be on its way. */
+  /**
+   * Takes the oldest waiting job. It checks the job's cell, because the message "givenBack" may still be on its way.
+   */
   nextTicket(): Ticket | undefined {
     const [oldest] = this.waiting;
     if (oldest && !isHere(oldest)) this.dropGivenBack();
@@ -68,7 +79,10 @@ export class Lane {
     this.parked = this.parked.filter(isHere);
   }
 
-  /** Returns the poll to send now, if any. */
+  /**
+   * Returns the poll to send now, if any. A *suspect* is a job that ran during crashes. A worker holds only one suspect
+   * at a time, and does not prefetch meanwhile.
+   */
   nextPoll(mayAskAhead: boolean, runsSuspect: boolean): Poll | undefined {
     const free = this.concurrency - this.taken - this.waiting.length;
     const wanted = mayAskAhead && !runsSuspect ? this.ahead.wanted(this.concurrency) : 0;
@@ -86,9 +100,10 @@ export class Lane {
   }
 
   /**
-   * If one full poll after the other is too slow, a second one lets Redis, the node and the worker work
-   * at the same time. Both ask only ahead, so neither waits for jobs or brings a suspect. Their answers
-   * may overtake each other, and a single slot must keep the order of its queue.
+   * Returns a second, simultaneous poll if full polls in a row are too slow for the worker. Redis, the node and the
+   * worker then work at the same time. Both polls ask only for jobs ahead, so neither waits for jobs or brings a
+   * suspect. A lane with one slot never does this, because the answers may overtake each other, and a single slot must
+   * keep the order of its queue.
    */
   #secondPoll(free: number, wanted: number): Poll | undefined {
     const [first, second] = this.polls;

@@ -1,3 +1,11 @@
+// Starts the background thread that polls for jobs and renews their leases, and connects a worker to it.
+// protocol.ts explains why that thread exists. All workers of a process share one such thread, each through its own
+// message port, and the thread ends when the last worker closes.
+//
+// Messages do not get through while a handler blocks the main thread. For that case, this file also installs two
+// global functions that the background thread can call through the inspector: `look` finds the blocking job, and
+// `exit` ends the process.
+
 import { closeSync } from "node:fs";
 import { MessageChannel, type MessagePort, Worker as Thread } from "node:worker_threads";
 import type { Attempt } from "./attempt.js";
@@ -10,7 +18,7 @@ export interface LinkEvents {
   receive(message: FromThread): void;
   /** The thread has died. */
   fail(error: Error): void;
-  /** The process ends now, because a handler blocks it. */
+  /** The process is about to exit, because a handler blocks the main thread. */
   exiting(blocker: Attempt | undefined): void;
 }
 
@@ -23,7 +31,7 @@ interface Shared {
 
 let shared: Shared | undefined;
 
-/** A worker's end of the thread that does the HTTP calls. */
+/** The main thread's end of one worker's connection to the background thread. */
 export class Link {
   readonly #port: MessagePort;
   readonly #shared: Shared;
@@ -58,12 +66,13 @@ export class Link {
 }
 
 function newThread(): Thread {
-  // The loaders and agents of the application have no work in the thread.
+  // Leave out NODE_OPTIONS, because the application's loaders and agents are not needed in this thread.
   const { NODE_OPTIONS, ...env } = process.env;
   const resourceLimits = { maxYoungGenerationSizeMb: 6 }; // V8 would let it grow to 48 MB
   const options = { eval: true, resourceLimits, env };
   try {
-    return new Thread(threadSource, { ...options, execArgv: ["--expose-internals", "--no-warnings"] }); // for signals
+    // The thread needs an internal class of Node to receive signals: see thread/interrupt.ts.
+    return new Thread(threadSource, { ...options, execArgv: ["--expose-internals", "--no-warnings"] });
   } catch {
     return new Thread(threadSource, { ...options, execArgv: [] });
   }

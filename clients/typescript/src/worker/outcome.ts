@@ -1,5 +1,9 @@
-// Turns the end of a handler into an outcome that a node accepts. One wrong entry would make the
-// node refuse the results of 99 other jobs.
+// Builds the *outcome* of an attempt: the JSON fields that tell a node what became of the job, such as
+// `"outcome":"completed"`.
+//
+// A handler can return or throw anything, but each outcome must be one that a node accepts. Outcomes are sent in
+// batches of up to 100, and one wrong entry makes the node refuse the whole batch. So results are checked here, and
+// errors are turned into text of a limited length.
 
 import { durationText } from "../duration.js";
 import { fullQueueOf } from "../full-queue.js";
@@ -11,16 +15,17 @@ import { framesOf, type JobStopped } from "./job.js";
 import type { Outcome } from "./protocol.js";
 
 const largestResult = 64 << 10;
-const longestError = 4096; // that a node keeps
+const longestError = 4096; // the most that a node keeps
 const mostCauses = 3;
-/** The frames that have called the handler. They would push the user's out of a shortened error. */
+/** Matches the worker's own frames in a stack. They would push the user's frames out of a shortened error. */
 const ownFrames = /\n +at [^\n]*runKelpieHandler.*/s;
 
 export const done: Outcome = '"outcome":"completed"';
+/** The job returns to its queue, and spends no attempt. */
 export const released: Outcome = '"outcome":"released"';
-/** The handler had started, and its worker stops. */
+/** Like `released`, for a handler that had started when its worker shut down. */
 export const releasedAtStop: Outcome = `${released},"interrupted":true`;
-/** The nodes refuse to give the job its saved values. */
+/** The job is snoozed for 2 s, because the nodes refuse to give it its saved values. */
 export const postponed: Outcome = '"outcome":"snoozed","after":"2000ms"';
 
 /**
@@ -64,6 +69,7 @@ export function completed(text: string | undefined): Outcome {
 /** What an outcome needs to know of its job. Both threads make outcomes. */
 export type Terms = Pick<Attempt, "maxAttempts">;
 
+/** Returns the outcome for an error that a handler has thrown. With `isFinal` the job is dead at once. */
 export function thrown(error: unknown, isFinal = error instanceof Discard): Outcome {
   if (error instanceof Snooze) return outcome({ outcome: "snoozed", after: durationText("delay", error.delay) });
   const after = error instanceof RetryIn ? durationText("delay", error.delay) : undefined;
@@ -74,13 +80,19 @@ export function isFailure(fields: Outcome): boolean {
   return fields.startsWith('"outcome":"failed"') || fields.startsWith('"outcome":"dead"');
 }
 
-/** For a handler that the worker has stopped. A job that may run only once must not start again. */
+/**
+ * Returns the outcome for a handler that the worker has stopped. The job returns to its queue. But if it may run only
+ * once, it fails, because it has started.
+ */
 export function interrupted(job: Terms, { reason, message }: Pick<JobStopped, "reason" | "message">): Outcome {
   if (job.maxAttempts === 1) return outcome({ outcome: "failed", error: message });
   return reason === "shutdown" ? releasedAtStop : released;
 }
 
-/** For a handler that an uncaught error may have left hanging. If its job were released, it could end each worker. */
+/**
+ * Returns the outcome for a handler that an uncaught error may have left hanging. It counts as a crash, because a job
+ * that was merely released could end one worker after another.
+ */
 export function crashed(cause: string): Outcome {
   return outcome({ outcome: "crashed", error: `its worker has ended after an ${cause}`.slice(0, longestError) });
 }
@@ -89,7 +101,7 @@ export function withAdded({ added }: Attempt, fields: Outcome): Outcome {
   return added?.length ? `${fields},"add":[${added.join(",")}]` : fields;
 }
 
-/** The hold is the last field, where the settler looks for it. */
+/** Adds the pause that the handler has requested for its group with `job.holdGroup`. */
 export function withHold({ hold }: Attempt, fields: Outcome): Outcome {
   return hold > 0 ? `${fields},"hold_group":"${hold}ms"` : fields;
 }
@@ -98,7 +110,7 @@ function outcome(fields: object): Outcome {
   return JSON.stringify(fields).slice(1, -1);
 }
 
-/** Returns type and message. A handler can throw any value, even one without a text. */
+/** Returns an error's type and message as one line. A handler can throw any value, even one without a text. */
 export function headline(error: unknown): string {
   try {
     if (typeof error !== "object" || error === null) return String(error);
@@ -112,20 +124,23 @@ export function headline(error: unknown): string {
   }
 }
 
-/** Such as ECONNREFUSED behind "fetch failed". Unlike the message of a cause, it quotes no data. */
+/** Finds a code such as the ECONNREFUSED behind "fetch failed". Unlike a cause's message, a code quotes no data. */
 function codeOf(error: unknown, depth = 0): string | undefined {
   if (!error || depth > mostCauses) return undefined;
   const { code } = error as { code?: unknown };
   return typeof code === "string" || typeof code === "number" ? String(code) : codeOf(causeOf(error), depth + 1);
 }
 
-/** An AggregateError has its causes in a list. */
+/** Returns the cause of an error. For an AggregateError, that is the first error in its list. */
 export function causeOf(error: object): unknown {
   const { cause, name, errors } = error as Partial<AggregateError>;
   return cause === undefined && name === "AggregateError" ? errors?.[0] : cause;
 }
 
-/** Type and message come first, because nodes group dead jobs by the start of their error. */
+/**
+ * Returns the error text to store with the job, with its stack and causes. Type and message come first, because nodes
+ * group dead jobs by the start of their error. The message of a full queue is always kept: see full-queue.ts.
+ */
 export function describe(error: unknown): string {
   const parts: string[] = [];
   for (let next = error; parts.length <= mostCauses; next = causeOf(next)) {

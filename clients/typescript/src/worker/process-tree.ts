@@ -1,4 +1,8 @@
-// Finds and ends programs together with the programs that they have started.
+// Finds and ends programs (child processes), together with the programs that these have started.
+//
+// Killing only a handler's direct child is not enough: if that is a shell, the command inside it would go on. Node
+// has no API for a tree of processes, so this file reads /proc on Linux, and calls ps elsewhere. programs.ts
+// decides which programs must end.
 
 import { execFileSync } from "node:child_process";
 import { existsSync, readdirSync, readFileSync } from "node:fs";
@@ -29,7 +33,7 @@ function linuxEntry(pid: string): Entry {
   return entry([pid, ...fields.split(" ", 2)]);
 }
 
-/** It is empty on a system that has neither /proc nor ps. */
+/** Lists all processes. The list is empty on a system that has neither /proc nor ps. */
 function allProcesses(): Entry[] {
   try {
     if (process.platform === "linux") {
@@ -43,7 +47,7 @@ function allProcesses(): Entry[] {
   }
 }
 
-/** On a busy machine a list of all processes would block the event loop for long. */
+/** Lists the children of one process. On a busy machine, listing all processes would block the event loop too long. */
 function linuxChildren(pid: number): number[] {
   try {
     const lists = readdirSync(`/proc/${pid}/task`).map((task) => read(`/proc/${pid}/task/${task}/children`));
@@ -68,12 +72,12 @@ function attached(all: Entry[]): number[] {
   return all.filter(({ pid, parent, group }) => parent === process.pid && group !== pid).map(({ pid }) => pid);
 }
 
-/** Returns the programs that a thread has started with calls such as execSync. Only Linux tells them. */
+/** Returns the programs that a thread has started with calls such as execSync. Only Linux reveals them. */
 export function programsOfThread(task: string): number[] {
   return attached(read(`/proc/${task}/children`).split(" ").filter(Boolean).map(linuxEntry));
 }
 
-/** Returns those that still exist. */
+/** Sends a signal to processes, and returns the pids that still exist. The signal 0 only checks. */
 function signal(pids: number[], name: NodeJS.Signals | 0): number[] {
   return pids.filter((pid) => {
     try {
@@ -93,7 +97,7 @@ export async function endProcesses(pids: number[]): Promise<void> {
   if (left.length > 0) signal(withDescendants(left), "SIGKILL");
 }
 
-/** Kills the programs in the group of this process. The reaper ends the other programs of handlers. */
+/** Kills the programs in this process's own group. The reaper (programs.ts) ends the other programs of handlers. */
 export function killPrograms(): void {
   signal(withDescendants(attached(allProcesses())), "SIGKILL");
 }

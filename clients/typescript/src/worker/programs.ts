@@ -1,5 +1,11 @@
-// The programs that handlers start. A stop ends those that surely belong to its job. All end with
-// the process, in whatever way that ends: a shell waits beside it.
+// Tracks the programs (child processes) that handlers start, so that none of them outlives its job or its worker.
+//
+// When a job times out or is cancelled, a program such as ffmpeg would otherwise keep running beside the job's next
+// attempt. But a handler may also start a helper that later jobs use too, such as a browser. So a stop ends only
+// the programs that certainly belong to its job.
+//
+// All programs must end when the worker's process ends, even after a SIGKILL. For that, a small shell called the
+// *reaper* runs beside the worker. It is told the current pids, and ends those programs when its input closes.
 
 import { type ChildProcess, type SpawnOptions, spawn } from "node:child_process";
 import type { Socket } from "node:net";
@@ -11,15 +17,15 @@ import { watchEnd } from "./sigterm.js";
 import { onSpawn, tryTracking } from "./spawns.js";
 import { reaperSource } from "./thread-source.js";
 
-// Each line has all programs. The input ends with this process.
+// The reaper remembers the last line of its input, which lists all pids. The input ends when this process ends.
 const reaperScript = 'while read -r line; do pids=$line; done; [ -z "$pids" ] || exec "$0" -e "$1" $pids';
 const returnWait = 500; // a stopped handler that returns in this time has not waited for a program
 
 interface Program {
   name: string;
-  /** Nothing if that is not known, or if jobs share the program. */
+  /** The program's job. It is undefined if the job is not known, or if several jobs use the program. */
   owner: Attempt | undefined;
-  /** It may be a helper for later jobs too. */
+  /** Whether the program may be a helper for later jobs too, for example because its stdin is still open. */
   mayBeShared(): boolean;
 }
 
@@ -30,7 +36,7 @@ let runningHandlers = 0;
 let reaper: Socket | undefined;
 let watching = false;
 
-/** @internal */
+/** @internal Starts to track the programs of handlers, once for the whole process. */
 export function watchPrograms(): void {
   if (watching) return;
   watching = true;
@@ -50,8 +56,9 @@ export function watchPrograms(): void {
 }
 
 /**
- * The current job alone does not tell the owner: a limiter starts the program of one job in a callback of
- * another. So the calls and awaits must lead back to a handler, or no other handler may run.
+ * Decides which job owns a new program. The async context alone does not tell, because a concurrency limiter can start
+ * one job's program in a callback of another job. So the stack must also lead back to a handler, or only one handler
+ * may be running. A program loses its owner when it is unref'd, or when another job writes to it.
  */
 function programOf(job: Attempt, child: ChildProcess, { signal }: SpawnOptions): Program {
   const stack = wholeStack();
@@ -100,7 +107,7 @@ export function noteStart(): void {
   runningHandlers++;
 }
 
-/** @internal The programs that a handler leaves behind belong to no job. */
+/** @internal Notes that a handler has returned. The programs that it leaves behind then belong to no job. */
 export function noteReturn(job: Attempt): void {
   job.hasReturned = true;
   runningHandlers--;
@@ -108,7 +115,10 @@ export function noteReturn(job: Attempt): void {
   for (const program of programs.values()) if (program.owner === job) program.owner = undefined;
 }
 
-/** @internal Ends the programs of a stopped job. One that may be shared ends only if the handler does not return. */
+/**
+ * @internal Ends the programs of a stopped job. A program that may be shared is ended only if the handler has not
+ * returned 500 ms later, because the handler is then probably waiting for it.
+ */
 export function endPrograms(job: Attempt, logger: Logger): void {
   const owned = [...programs].filter(([, { owner }]) => owner === job);
   if (owned.length === 0) return;
@@ -155,7 +165,7 @@ function tellReaper(): void {
   });
 }
 
-/** A system without /bin/sh has no reaper. */
+/** Starts the reaper, and returns its input. A system without /bin/sh has no reaper. */
 function startReaper(): Socket | undefined {
   const { NODE_OPTIONS, ...env } = process.env;
   const args = ["-c", reaperScript, process.execPath, reaperSource];

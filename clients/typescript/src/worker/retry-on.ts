@@ -1,3 +1,8 @@
+// Implements the option `retryOn`, with which a handler says which of its errors are worth a retry. Any other error
+// makes the job dead at once. Because a wrong value would silently retry too much or too little, the option is
+// checked when the handler is registered. An outage of Kelpie itself is always retried, since it says nothing about
+// the job.
+
 import { EnqueueManyError } from "../errors.js";
 import { checkNames } from "../options.js";
 
@@ -13,7 +18,7 @@ export interface HandleOptions {
   retryOn?: readonly ErrorClass[] | ((error: unknown) => boolean) | undefined;
 }
 
-/** @internal Returns the test for an error of the handler. */
+/** @internal Checks the option, and returns a function that says whether an error of the handler is retried. */
 export function retryTest(kind: string, options: HandleOptions, inThread: boolean): (error: unknown) => boolean {
   checkNames(options, { retryOn: true });
   const { retryOn = () => true } = options;
@@ -30,13 +35,16 @@ export function retryTest(kind: string, options: HandleOptions, inThread: boolea
   return (error) => retryOn.some((Class) => error instanceof Class);
 }
 
-/** @internal A call of the handler has failed through no fault of the job. An error from a thread has only its name. */
+/**
+ * @internal Reports whether a handler has failed only because its own call to Kelpie met an outage or a full queue. It
+ * compares names, because an error from a thread has lost its class.
+ */
 export function isOutage(error: unknown): boolean {
   if (error instanceof EnqueueManyError) return error.outcomes.filter((one) => one instanceof Error).every(isOutage);
   return error instanceof Error && ["Unavailable", "QueueFull", "OutcomeUnknown"].includes(error.name);
 }
 
-/** It does not use instanceof Error, because Jest gives tests another Error than Node's own modules have. */
+/** Avoids `instanceof Error`, because in Jest the tests and Node's own modules have different Error classes. */
 function isErrorClass(value: unknown): boolean {
   return typeof value === "function" && "message" in (value.prototype ?? {});
 }

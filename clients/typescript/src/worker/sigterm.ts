@@ -1,6 +1,11 @@
-// Some supervisors send SIGTERM to all processes of a worker, and so end the programs of its jobs. Such a
-// job returns as in any planned stop. The signal may reach its program before the worker, so its failure
-// waits a moment for the stop.
+// Keeps a job from failing because a shutdown has killed a program that its handler started.
+//
+// Some supervisors, such as systemd, send SIGTERM to all processes of a worker. If a handler is running ffmpeg,
+// ffmpeg dies and the handler throws. But the job is not at fault, so it should return to its queue without
+// spending an attempt, as in any planned stop.
+//
+// The signal may reach the program before it reaches the worker. So after such an error, the attempt waits up to 1
+// s to see whether the worker stops too.
 
 import type { ChildProcess } from "node:child_process";
 import { sleep } from "../duration.js";
@@ -11,7 +16,7 @@ import { causeOf } from "./outcome.js";
 const stopWait = 1000;
 const exitWait = 200; // the output of a program ends a moment before the program
 const lookEvery = 20;
-const shellCode = 143; // of a shell whose program has died of SIGTERM
+const shellCode = 143; // the exit code of a shell whose program has died of SIGTERM
 const mostCauses = 3;
 const withTerminatedProgram = new WeakSet<Attempt>();
 const runningPrograms = new WeakMap<Attempt, number>();
@@ -21,7 +26,7 @@ export function isTerminated({ killed, signalCode, exitCode }: ChildProcess): bo
   return !killed && (signalCode === "SIGTERM" || exitCode === shellCode);
 }
 
-/** @internal The same for the error of a call such as execSync, whose program the worker does not see. */
+/** @internal Says whether an error reports such a program. The worker cannot see the program of an execSync itself. */
 export function namesSigterm(error: unknown, depth = 0): boolean {
   if (typeof error !== "object" || error === null || depth > mostCauses) return false;
   try {
@@ -55,7 +60,7 @@ export async function awaitExits(areRunning: () => unknown): Promise<void> {
   while (areRunning() && performance.now() < deadline) await sleep(lookEvery);
 }
 
-/** @internal Says whether a stop may explain the error of a handler. A job with one attempt must not start again. */
+/** @internal A quick check before `isFromStop`. It is false for a job with one attempt, which must not start again. */
 export function mayBeFromStop(job: Attempt, error: unknown): boolean {
   if (job.maxAttempts === 1 || job.ending || error instanceof Snooze) return false;
   return hasSigterm(job, error) || Boolean(runningPrograms.get(job));
@@ -65,7 +70,7 @@ function hasSigterm(job: Attempt, error: unknown): boolean {
   return withTerminatedProgram.has(job) || namesSigterm(error);
 }
 
-/** @internal Says whether SIGTERM has ended a program, and the worker stops or begins to in a moment. */
+/** @internal Says whether SIGTERM has ended a program of the job, and the worker is stopping or stops within 1 s. */
 export async function isFromStop(job: Attempt, error: unknown): Promise<boolean> {
   await awaitExits(() => !hasSigterm(job, error) && runningPrograms.get(job));
   if (!hasSigterm(job, error)) return false;

@@ -1,3 +1,7 @@
+// Notices when a handler starts a program with node:child_process, so that the worker can end that program together
+// with its job (programs.ts). Handlers use Node's ordinary functions, and need not tell the worker. Node announces
+// each new child process on a diagnostics channel, and this file subscribes to that channel.
+
 import type { ChildProcess, SpawnOptions } from "node:child_process";
 import { subscribe } from "node:diagnostics_channel";
 import { warnOnce } from "../values.js";
@@ -15,7 +19,8 @@ export function onSpawn(
   isInHandler: () => boolean,
   listener: (child: ChildProcess, pid: number, options: SpawnOptions) => void,
 ): void {
-  // The message comes before the start. A later callback could be too late: the handler may block or crash.
+  // Node's message comes before the program starts, so there is no pid yet. Wrap `spawn` to get the pid at once. A
+  // later callback could be too late, because the handler may block or crash first.
   const watch = (child: Spawnable): void => {
     const { spawn } = child;
     child.spawn = (options) => {
@@ -29,7 +34,7 @@ export function onSpawn(
   subscribe("child_process", (message) => tryTracking(() => watch((message as { process: Spawnable }).process)));
 }
 
-/** Turns a failure into a warning. Otherwise a job would fail although its program runs, and start it again. */
+/** Turns an error of the tracking into a warning. Otherwise the job would fail, and start its program a second time. */
 export function tryTracking(track: () => void): void {
   try {
     track();

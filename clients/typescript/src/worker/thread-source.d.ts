@@ -1,8 +1,10 @@
-// The code of three files in thread/, each with its imports. scripts/build.mjs writes this module.
+// A worker starts threads and a helper process, which need code of their own. If that code were in separate files,
+// an application's bundler would leave them behind. So scripts/build.mjs bundles three files of thread/, each with
+// its imports, into strings, and writes this module. Only its types exist before the build.
 
-/** main.ts */
+/** The code of thread/main.ts: the background thread that talks to the nodes. */
 export declare const threadSource: string;
-/** handler.ts */
+/** The code of thread/handler.ts: a thread for a CPU-bound handler. */
 export declare const handlerSource: string;
-/** reaper.ts */
+/** The code of thread/reaper.ts: the program that cleans up after a dead worker. */
 export declare const reaperSource: string;

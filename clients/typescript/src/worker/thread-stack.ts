@@ -1,12 +1,14 @@
-// Reads the stack of a thread that runs. The inspector can do so in the middle of a loop, and opens no port.
+// Finds out where a handler in a worker thread hangs, so that the error of a timed-out job can show that place.
+// Such a thread is busy, and answers no message. But Node's inspector can evaluate an expression in it even in the
+// middle of a loop. The inspector is used within the process, and opens no port.
 
 import { framesOf } from "./job.js";
 
 const request = JSON.stringify({ id: 1, method: "Runtime.evaluate", params: { expression: "new Error().stack" } });
 
 /**
- * @internal Passes on the frames of the thread with this name, if it is inside JavaScript. The returned
- * function ends the attempt.
+ * @internal Calls `found` with the stack frames of the thread with this name, if that thread is running JavaScript.
+ * Call the returned function to disconnect the inspector.
  */
 export function readStack(name: string, found: (frames: string) => void): () => void {
   try {

@@ -1,3 +1,13 @@
+// The background thread's side of one worker (../protocol.ts explains the two threads). It creates the parts below,
+// and passes each message of the main thread to the right one:
+//
+//   - Poller asks the nodes for jobs.
+//   - Watch times the jobs, and gives back those that do not start.
+//   - Heartbeats keeps the leases of the jobs alive.
+//   - Settler reports their outcomes.
+//   - Guard notices a handler that blocks the main thread although it must stop.
+//   - Vitals sums up the worker's state for health checks and systemd.
+
 import { Nodes } from "../../nodes.js";
 import { socketTransport } from "../../socket-transport.js";
 import { interrupted } from "../outcome.js";
@@ -12,7 +22,7 @@ import { Settler } from "./settler.js";
 import { Vitals } from "./vitals.js";
 import { Watch } from "./watch.js";
 
-const hangUpTime = 500; // after the worker has given up a poll, jobs that are on their way still arrive
+const hangUpTime = 500; // milliseconds in which the answer to an aborted poll may still arrive
 
 /** The part of one worker that lives in the thread. */
 export class Client {
@@ -65,7 +75,7 @@ export class Client {
     await this.#settler.fewerThan(1);
   }
 
-  /** A signal comes here also while a handler blocks the main thread. */
+  /** Notes that the worker is shutting down. A stop signal gets here even while a handler blocks the main thread. */
   #drain(force: boolean): void {
     this.#guard.close(force);
     this.vitals.draining = true;

@@ -1,3 +1,10 @@
+// Detects a handler that blocks the event loop although it must stop, such as an endless loop after its timeout.
+//
+// Such a handler never sees `job.signal`, and no other job of the process can run. So while any handler must stop,
+// the background thread pings the main thread. If no answer comes for `stuckTimeout`, the guard logs where the
+// handler is, and ends the process if the worker manages it. After the shutdown timeout it waits only 1 s. A job
+// that has not been stopped may block the event loop for as long as its own timeout allows.
+
 import { durationWords } from "../../duration.js";
 import { print } from "../log-queue.js"; // the application's logger needs the main thread
 import { stopGrace } from "../protocol.js";
@@ -8,16 +15,17 @@ const lookAfter = 100;
 const lookEvery = 1000;
 const pingEvery = 200;
 
-/** All workers of the thread. */
+/** What concerns all workers of the process. main.ts implements it. */
 export interface Process {
   /** Reports whether a worker holds the job with this number, and has not stopped its handler. */
   isHealthy(serial: number): boolean;
   /** A worker has begun to drain. */
   changed(): void;
+  /** Hands back the jobs of all workers, and ends the process. */
   end(): void;
 }
 
-/** Notices a handler that blocks the main thread although it must stop. */
+/** The guard of one worker. */
 export class Guard {
   readonly #leases: Leases;
   readonly #process: Process;
@@ -42,7 +50,7 @@ export class Guard {
     this.#told = false;
   }
 
-  /** It gets the jobs that wait or run. */
+  /** Is called at each tick of the Watch, with the jobs that wait or run. */
   check(open: Lease[]): void {
     const now = performance.now();
     const isOverdue = now >= this.#deadline;
@@ -71,6 +79,7 @@ export class Guard {
     if (manageProcess) this.#process.end();
   }
 
+  /** Asks the inspector which handler blocks the main thread, and notes that place with its job. */
   #look(open: Lease[], now: number): void {
     this.#lookedAt = now;
     lookAtMain(this.#leases.data.interrupts, (blocker) => {

@@ -1,4 +1,10 @@
-// The thread of a handler from a module. ../handler-threads.ts starts it.
+// The code of a thread that runs a CPU-bound handler. ../handler-threads.ts starts it, and sends it one job at a
+// time.
+//
+// The thread imports the user's module, and calls its default export with the payload and a job object. That object
+// works as on the main thread, but its logs, saves and other calls travel there as messages. The thread also
+// reports each program that the handler starts, so that the main thread can end those programs if it must terminate
+// this thread.
 
 import { existsSync, readlinkSync } from "node:fs";
 import { parentPort, workerData } from "node:worker_threads";
@@ -11,7 +17,7 @@ import { awaitExits, isTerminated, namesSigterm } from "../sigterm.js";
 import { onSpawn } from "../spawns.js";
 import { registerTsx } from "./tsx.js";
 
-/** ../handler-module.ts passes it in. */
+/** A dynamic import. ../handler-module.ts passes it in, since this file is compiled to a string. */
 declare function importModule(url: string): Promise<{ default?: { default?: unknown } }>;
 
 const send = (message: FromHandler): void => parentPort?.postMessage(message);
@@ -32,7 +38,7 @@ const io: JobIo = {
   report: ({ lease }, report) => send({ type: "report", lease, report }),
   output: { write: ({ lease }, text) => send({ type: "output", lease, text }), finish: () => undefined },
   readInputs: (request) => ask({ type: "inputs", call: ++calls, request }),
-  // The main thread would take a late call for one of the next job.
+  // A call after the handler's return is not sent, because the main thread would apply it to the next job.
   callSaved: async (job, write) => (job.hasReturned ? { stop: "lost" } : ask({ type: "saved", call: ++calls, write })),
   timing: async (job) => (job.hasReturned ? unhurried : ask({ type: "timing", call: ++calls })),
   warn(job, warning) {
@@ -74,6 +80,8 @@ onSpawn(
     });
   },
 );
+// An uncaught error of the running job ends this thread, which fails that job. An error of an earlier job is only
+// reported, so that it does not fail the innocent job that runs now.
 process.on("uncaughtException", (error) => {
   if (process.listenerCount("uncaughtException") > 1) return; // the module handles it
   const job = currentJob.getStore();

@@ -1,3 +1,8 @@
+// A small HTTP server with which Kubernetes or a load balancer checks on a worker. It serves the same two paths as
+// a node. /livez always answers 200. /readyz answers 503 with a reason while a worker takes no jobs, for example
+// while it reaches no node. The server runs in the background thread, so it answers even while a handler blocks the
+// event loop.
+
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
 import type { Address } from "../protocol.js";
@@ -10,7 +15,7 @@ interface Health {
 
 const served = new Map<string, Health>();
 
-/** Serves /livez and /readyz as a node does, until the returned function is called. Workers can share an address. */
+/** Serves a worker's health until the returned function is called. Several workers can share an address. */
 export function serveHealth(address: Address, worker: Vitals): () => void {
   const name = `${address.host}:${address.port}`;
   const health = served.get(name) ?? listen(address);

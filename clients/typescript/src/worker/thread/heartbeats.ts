@@ -1,3 +1,11 @@
+// A worker keeps its jobs only as long as it renews their leases. So at each heartbeat interval, the background
+// thread sends all leases to a node, together with each job's new progress and log lines. The answer says which
+// jobs were cancelled or taken away, and their handlers are then stopped.
+//
+// If no node has answered for a whole lease, the handlers are stopped too, because other workers may have their
+// jobs by now. The exception is an outage of Redis that a node has reported, since all leases restart when Redis is
+// back.
+
 import type { ApiError } from "../../errors.js";
 import { takeBatch } from "../../json.js";
 import { failed, Tries } from "../../nodes.js";
@@ -6,7 +14,9 @@ import { maxLeases, type Report } from "../protocol.js";
 import { type Lease, type Leases, statuses } from "./leases.js";
 
 const keptLines = 20;
-const margin = 1.1; // a node takes 3 s to say that Redis hangs, as long as the default request timeout
+// Wait a little longer than the request timeout. A node takes 3 s to say that Redis hangs, and that is also the
+// default of the timeout.
+const margin = 1.1;
 const leavingHeader = { "kelpie-leaving": "true" };
 
 interface Beat {
@@ -16,12 +26,12 @@ interface Beat {
   text: string;
 }
 
-/** Keeps all leases alive, sends progress and logs, and learns which handlers must stop. */
+/** Sends the heartbeats of one worker. */
 export class Heartbeats {
   readonly #leases: Leases;
   readonly #stop: (lease: Lease, reason: StopReason) => void;
-  #round: Promise<unknown> | undefined; // the open calls; log lines keep their order by waiting for them
-  #due = false; // a tick has found a round open, which may have been for a few leases only
+  #round: Promise<unknown> | undefined; // the open requests; later ones wait, so log lines keep their order
+  #due = false; // a heartbeat for all leases must follow the open requests
   #isLeaving = false;
 
   constructor(leases: Leases, stop: (lease: Lease, reason: StopReason) => void) {
@@ -36,7 +46,7 @@ export class Heartbeats {
     if (log !== undefined) lease.log = [...(lease.log ?? []), log].slice(-keptLines);
   }
 
-  /** A worker that stops or pauses says so at once, and in each later heartbeat. Then no job waits for it. */
+  /** Tells the nodes at once, and in each later heartbeat, that the worker takes no jobs, so that none waits for it. */
   setLeaving(isLeaving: boolean): void {
     this.#due ||= isLeaving && !this.#isLeaving;
     this.#isLeaving = isLeaving;
@@ -62,8 +72,8 @@ export class Heartbeats {
 
   /** Sends the last log lines of jobs that have ended. A node refuses them after the result. */
   async flushLogs(leases: Lease[]): Promise<void> {
-    await this.#round; // it may carry some of the lines
-    await this.#round; // so may the one that was due meanwhile
+    await this.#round; // the open requests may carry some of the lines
+    await this.#round; // and so may the heartbeat that was due meanwhile
     const rest = leases.filter((lease) => lease.log?.length);
     if (rest.length > 0) await this.#send(rest);
   }

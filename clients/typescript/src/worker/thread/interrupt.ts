@@ -1,5 +1,9 @@
-// Reaches the process while a handler blocks its main thread. The inspector runs a function between
-// two steps of any JavaScript, but not inside a native call such as execSync. It opens no port.
+// Lets the background thread act while a handler blocks the main thread, where no message or signal listener runs.
+//
+// Node's inspector can run a function between two steps of any JavaScript, without opening a port. That is used to
+// find the blocking handler, and to exit with a proper code. It does not work inside a native call such as
+// execSync, so SIGKILL is the last resort. This file also lets the background thread receive SIGTERM and SIGINT
+// itself.
 
 import { constants } from "node:os";
 import { killPrograms } from "../process-tree.js";
@@ -8,6 +12,7 @@ import { stopSignals } from "../signals.js";
 
 const patience = 900;
 
+/** Calls one of the main thread's Interrupts (see ../link.ts). `key` names their global symbol. */
 function callMain(key: string, name: keyof Interrupts, answer: (value: unknown) => void): void {
   try {
     const session = new (process.getBuiltinModule("node:inspector").Session)();
@@ -28,7 +33,7 @@ export function lookAtMain(key: string, answer: (blocker: Blocker | undefined) =
   callMain(key, "look", (value) => answer(value as Blocker | undefined));
 }
 
-/** Ends the process and its programs: with the code 70 if the main thread can be interrupted. */
+/** Ends the process and its programs. The exit code is 70 if the main thread can be interrupted. */
 export function exitMain(key: string): void {
   killPrograms();
   callMain(key, "exit", () => {});

@@ -1,3 +1,8 @@
+// The state that the parts of the background thread share for one worker. A *lease* is the right to run one attempt
+// of a job. The Watch adds a lease when a poll brings its job, heartbeats renew it, and it is removed when a node
+// has its outcome or has taken the job away. All three kinds of request go through `post`, which notes whether the
+// nodes can be reached.
+
 import type { ApiError } from "../../errors.js";
 import { type Call, failed, type Nodes, type Tries } from "../../nodes.js";
 import type { Cell } from "../cell.js";
@@ -6,15 +11,16 @@ import type { FromThread, Report, ThreadData } from "../protocol.js";
 
 /** A job that this worker holds, from the answer to its poll until it is settled or lost. */
 export interface Lease extends Terms {
+  /** The lease as the node has issued it. Each request about the job must quote it. */
   readonly text: string;
   readonly id: string;
   readonly kind: string;
   readonly fence: number;
   readonly cell: Cell;
   readonly timeout: number;
-  /** Until when it may wait for its start. */
+  /** When the job is given back if it has not started. */
   readonly startBy: number;
-  /** When the thread first saw it running, or a save has started its timeout again. */
+  /** When its timeout began: when this thread first saw it running, or when a save restarted the timeout. */
   startedAt: number | undefined;
   /** Where its handler blocks the main thread. */
   place: string | undefined;
@@ -22,11 +28,11 @@ export interface Lease extends Terms {
   confirmedAt: number;
   /** The main thread was told to stop the handler. */
   stopped: boolean;
-  /** It has its outcome. */
+  /** The job's outcome is decided. */
   ended: boolean;
-  /** The id of the call that it shares with other jobs. */
+  /** For `handleMany`: the id of the handler's call, which the job shares with other jobs. */
   call: string | undefined;
-  /** What no node has confirmed yet. */
+  /** The progress and the log lines that no node has confirmed yet. */
   progress: Report["progress"];
   log: string[] | undefined;
 }
@@ -38,7 +44,7 @@ export interface Status {
 
 const warnEvery = 30_000;
 
-/** The leases of a worker, and what polls, heartbeats and results share. */
+/** The leases of one worker, and its connections to the nodes and to the main thread. */
 export class Leases {
   /** By the serial numbers of their cells. */
   readonly held = new Map<number, Lease>();
@@ -77,13 +83,13 @@ export class Leases {
     return failed;
   }
 
-  /** Makes the worker drain and end. */
+  /** Tells the main thread that the nodes refuse this worker, which then drains and ends. */
   refuse({ status, type, detail, message }: ApiError): void {
     this.send({ type: "refused", problem: { status, type, detail }, text: message });
   }
 }
 
-/** Reads the answer to a call with so many leases. */
+/** Returns a parser for the answer to a request with so many leases. */
 export function statuses(count: number): (text: string) => Status[] {
   return (text) => {
     const all: Status[] = JSON.parse(text);

@@ -1,4 +1,8 @@
-// The thread that does all HTTP for the workers of a process. ../protocol.ts says why.
+// The entry point of the background thread, which polls for jobs, renews their leases and reports their outcomes.
+// ../protocol.ts explains why the main thread does not do that itself.
+//
+// Each message from the main thread adds one worker, which gets its own Client. This file keeps what concerns the
+// whole process: the reports to systemd, and the emergency exit when a handler blocks the event loop for good.
 
 import { parentPort } from "node:worker_threads";
 import { sleep } from "../../duration.js";
@@ -18,6 +22,7 @@ function isHealthy(serial: number): boolean {
   return [...clients].some(({ leases }) => leases.held.get(serial)?.stopped === false);
 }
 
+/** Hands back the jobs of all workers, waiting up to 5 s for the nodes, and then ends the process. */
 async function end(interrupts: string): Promise<void> {
   if (ending) return;
   ending = true;

@@ -1,3 +1,12 @@
+// Reports the state of a process's workers to systemd, for a service with Type=notify. systemd then counts the
+// service as started only when it can really take jobs, and its watchdog restarts a process whose event loop is
+// stuck. The messages are:
+//
+//	READY      a node has answered each worker
+//	STATUS     one line for people, whenever it changes
+//	WATCHDOG   regularly, unless the event loop is stuck. It goes on without nodes, since a restart would not help
+//	STOPPING   all workers are shutting down, with the time that this may take
+
 import { execFile } from "node:child_process";
 import type { Systemd } from "../systemd.js";
 import { troubleOf, type Vitals } from "./vitals.js";
@@ -7,15 +16,7 @@ const checkRunning = 1000;
 const patience = 5000; // for systemd-notify
 const longestStatus = 500;
 
-/**
- * Tells systemd about the workers of the process. Node has no datagram Unix sockets, so the program
- * systemd-notify sends each message.
- *
- *     READY      a node has answered each worker
- *     STATUS     one line for people, when it changes
- *     WATCHDOG   unless the event loop is stuck. It continues without nodes, since a restart would not help
- *     STOPPING   when all workers drain, with the time that this may take
- */
+/** Sends the messages with the program systemd-notify, because Node has no datagram Unix sockets. */
 export class Notifier {
   readonly workers = new Set<Vitals>();
   readonly #systemd: Systemd;
@@ -31,7 +32,7 @@ export class Notifier {
     this.#systemd = systemd;
   }
 
-  /** Sends what has changed, now and from now on. */
+  /** Sends what has changed, and sets a timer for the next check. */
   check(): void {
     const workers = [...this.workers];
     const interval = Math.min(this.#ready ? checkRunning : checkStarting, this.#systemd.watchdog / 8 || checkRunning);

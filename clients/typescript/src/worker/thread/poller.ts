@@ -1,3 +1,10 @@
+// Asks the nodes for jobs, whenever the main thread has room for some (../lane.ts decides that).
+//
+// If no job is waiting, a node holds the request for up to 2 s, so that a new job starts at once. Jobs that arrive
+// are registered with the Watch before the main thread gets them, so they have heartbeats even if that thread is
+// blocked. Polls pause while 400 outcomes are not yet reported, so that a worker does not take jobs faster than it
+// can finish them.
+
 import { setMaxListeners } from "node:events";
 import { durationText, sleep } from "../../duration.js";
 import type { ApiError } from "../../errors.js";
@@ -7,13 +14,13 @@ import type { Leases } from "./leases.js";
 import type { Settler } from "./settler.js";
 import type { Watch } from "./watch.js";
 
-const waitWithoutSuspects = 1000; // the suspect of this worker may end meanwhile
+const waitWithoutSuspects = 1000; // shorter, so that the next suspect can come soon after this worker's suspect ends
 const overdue = 3000; // a node holds a poll at most 2 s beyond its wait
 const mostKinds = 1000;
 const mostOtherKinds = 100;
 const mostUnsettled = 4 * maxLeases;
 
-/** Asks for jobs. */
+/** Sends the polls of one worker. */
 export class Poller {
   readonly #leases: Leases;
   readonly #settler: Settler;
@@ -22,7 +29,7 @@ export class Poller {
   readonly #hangUp = new AbortController();
   readonly #open = new Set<Tries>();
   readonly #otherKinds = new Set<string>();
-  #answeredBy: string | undefined; // the node of the last poll; "" if that failed
+  #answeredBy: string | undefined; // the node that has answered the last poll, or "" if that poll failed
 
   constructor(leases: Leases, settler: Settler, watch: Watch) {
     this.#leases = leases;
@@ -31,14 +38,16 @@ export class Poller {
     setMaxListeners(0, this.#closed.signal, this.#hangUp.signal); // one for each lane
   }
 
-  /** Always answers the main thread, which then counts its free slots again. */
+  /** Makes one poll. It answers the main thread even after a failure, because that thread then plans the next poll. */
   async poll(lane: number, poll: Poll, slots: number): Promise<void> {
     const closed = this.#closed.signal;
     const tries = new Tries();
     const { data, hasAnswer, outage } = this.#leases;
-    const isAwaited = (data.systemd || data.health) && (!hasAnswer || outage); // the answer makes the worker ready
+    // If a health check waits for the worker to become ready, get an answer from a node as fast as possible.
+    const isAwaited = (data.systemd || data.health) && (!hasAnswer || outage);
     const longest = poll.max === 0 || isAwaited ? 0 : poll.suspects ? longestPoll : waitWithoutSuspects;
-    // The machine of another node may be dead, and a poll without a wait notices that sooner.
+    // Wait only at the node that has answered last. The machine of another node may be dead, and a poll without a
+    // wait notices that sooner.
     const wait = (node: string): number => (node === (this.#answeredBy ?? node) ? longest : 0);
     const body = (node: string): string => this.#body(poll, wait(node));
     const read = (text: string, _: string, otherKinds?: string, heldBy?: string) => {
@@ -67,7 +76,7 @@ export class Poller {
     this.#leases.send({ type: "jobs", lane, took, ...jobs });
   }
 
-  /** Logs each kind once. It may be misspelt or renamed, or belong to another worker. */
+  /** Logs once for each kind that its jobs wait without a handler here. It may be misspelt, or be another worker's. */
   #nameOtherKinds(kinds: string[]): void {
     for (const kind of kinds) {
       if (this.#otherKinds.has(kind) || this.#otherKinds.size === mostOtherKinds) continue;
@@ -81,7 +90,7 @@ export class Poller {
     while (this.#open.size > 0) await sleep(20);
   }
 
-  /** Begins no more requests. With force it does not wait for the open ones. */
+  /** Begins no more requests. With `force`, it also aborts the open requests at once. */
   close(force: boolean): void {
     this.#closed.abort();
     for (const tries of this.#open) tries.deadline = 0;

@@ -1,3 +1,10 @@
+// *Settles* the jobs that have ended, which means that it reports their outcomes to a node.
+//
+// With short jobs, one request for each outcome would cost more CPU than the jobs. So the first outcome is sent at
+// once, and the outcomes of the next 10 ms share a request, of up to 100 entries. A request that gets no answer is
+// repeated, because a job whose outcome is lost would run again. If a node refuses a request, it is halved until
+// the bad outcome is alone, so that the other jobs are not affected.
+
 import type { ApiError } from "../../errors.js";
 import { takeBatch } from "../../json.js";
 import { failed, Tries } from "../../nodes.js";
@@ -7,20 +14,20 @@ import { maxLeases, type Outcome } from "../protocol.js";
 import type { Heartbeats } from "./heartbeats.js";
 import { type Lease, type Leases, statuses } from "./leases.js";
 
-/** Milliseconds between two calls that are not full. A call costs as much CPU as ten results in it. */
+/** Milliseconds between two requests that are not full. A request costs as much CPU as ten outcomes in it. */
 const spacing = 10;
 const mostCalls = 2;
 
 interface Entry {
   lease: Lease;
   text: string;
-  /** Of a failure in a call of many jobs: the id of that call. */
+  /** If the job has failed in a call of a `handleMany` handler: the id of that call. */
   failedCall: string | undefined;
-  /** It stands for an outcome that a node has refused. */
+  /** The entry makes its job dead, in place of an outcome that a node has refused. */
   substitute?: boolean;
 }
 
-/** Sends outcomes in batches, and repeats them until a node accepts them. */
+/** Sends the outcomes of one worker. */
 export class Settler {
   readonly #leases: Leases;
   readonly #heartbeats: Heartbeats;
@@ -30,7 +37,7 @@ export class Settler {
   #calls = 0;
   #resting = false;
   #closed = false;
-  #releasing = false; // calls that release jobs must not overtake each other
+  #releasing = false; // an open request gives jobs back; none may overtake it, so that they keep their order
 
   constructor(leases: Leases, heartbeats: Heartbeats) {
     this.#leases = leases;
@@ -41,7 +48,7 @@ export class Settler {
     return this.#unsettled;
   }
 
-  /** Only the first outcome of a lease counts. `send` must follow. */
+  /** Queues an outcome. Only the first outcome of a lease counts. Call `send` afterwards. */
   add(lease: Lease, outcome: Outcome): void {
     if (lease.ended || !this.#leases.held.has(lease.cell.serial)) return;
     lease.ended = true;
@@ -59,6 +66,7 @@ export class Settler {
     while (this.#unsettled >= count) await new Promise<void>((wake) => this.#waiters.push(wake));
   }
 
+  /** Starts the requests that are due. Up to two full batches may be under way, but a smaller batch only alone. */
   send(): void {
     const queue = this.#queue;
     while (queue.length >= maxLeases ? this.#calls < mostCalls : queue.length > 0 && !this.#calls && !this.#resting) {
@@ -86,7 +94,7 @@ export class Settler {
   }
 
   async #settle(batch: Entry[]): Promise<void> {
-    // The failures of one call need a request of their own, because its header holds for all entries.
+    // The failures of one shared call need their own request, because a header names that call for all entries.
     const [{ failedCall }] = batch as [Entry];
     const others = batch.filter((each) => each.failedCall !== failedCall);
     if (others.length > 0) {
@@ -105,10 +113,10 @@ export class Settler {
       return this.#refused(batch, refusal as ApiError);
     }
     await tries.pause();
-    this.#queue.push(...batch); // behind the others: on a Redis Cluster only some queues may be away
+    this.#queue.push(...batch); // at the end, since on a Redis Cluster the other queues may still work
   }
 
-  /** A node or a proxy refuses a whole call for one entry, or for its size. Smaller calls find the cause. */
+  /** Handles a refused request. One bad entry, or the size of the whole, may be the cause, so it tries the halves. */
   async #refused(batch: Entry[], refusal: ApiError): Promise<void> {
     const [{ lease, substitute }] = batch as [Entry];
     if (refusal.status !== 413 && refusal.status !== 422) {

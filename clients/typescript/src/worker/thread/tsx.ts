@@ -1,4 +1,6 @@
-// tsx 4.21 and older register their loader only in the main thread.
+// Lets a handler's thread import a TypeScript module when the application runs under tsx, a TypeScript runner. tsx
+// 4.21 and older register their loader only in the main thread, so the thread would not have it. This file
+// recognizes tsx from the options of the process, and registers the same loader in the current thread.
 
 import { createRequire } from "node:module";
 import { pathToFileURL } from "node:url";

@@ -1,3 +1,7 @@
+// Sums up whether a worker is able to take jobs, and if not, why. The health server (health.ts) and the reports to
+// systemd (notifier.ts) both use this answer. It is computed in the background thread, which learns of a blocked
+// event loop by pinging the main thread.
+
 import { longestPoll, stopGrace } from "../protocol.js";
 import type { Process } from "./guard.js";
 import type { Leases } from "./leases.js";
@@ -5,7 +9,7 @@ import type { Leases } from "./leases.js";
 const lastWords = 3000; // for the code after run()
 const longestStop = 365 * 86_400_000;
 
-/** The state of one worker, for systemd and for the health checks. */
+/** The state of one worker. */
 export class Vitals {
   paused = false;
   draining = false;
@@ -18,7 +22,7 @@ export class Vitals {
     this.#process = process;
   }
 
-  /** A node has answered. A paused worker asks none. */
+  /** Whether a node has answered. A paused worker counts as started too, because it asks no node. */
   get hasStarted(): boolean {
     return this.leases.hasAnswer || this.paused;
   }
@@ -32,7 +36,10 @@ export class Vitals {
     );
   }
 
-  /** For how long the main thread has been silent. A job may block it for as long as its timeout allows. */
+  /**
+   * For how many milliseconds the main thread has not answered a ping. It is 0 while a job that has not been stopped is
+   * running there, because a job may block the thread for as long as its timeout allows.
+   */
   get silence(): number {
     return this.#pingedAt === undefined || this.#runsJob() ? 0 : performance.now() - this.#pingedAt;
   }

@@ -1,3 +1,12 @@
+// Watches the clock for all jobs of a worker. It runs in the background thread, so it works even while a handler
+// blocks the main thread. Every 50 ms it reads each job's state from shared memory (../cell.ts), and acts on it:
+//
+//   - A job that has not started within 900 ms, or a prefetched job within 100 ms, is given back to its queue, so
+//     that another worker can run it. That spends no attempt.
+//   - A job that has run for its whole timeout is told to stop. If the main thread has not reported that timeout
+//     400 ms later, it is reported from here.
+//   - A job that has completed is passed to the Settler.
+
 import { Cell, type Cells, newCells, State } from "../cell.js";
 import { type StopReason, TimedOut } from "../job.js";
 import { done, released, thrown } from "../outcome.js";
@@ -7,12 +16,13 @@ import type { Settler } from "./settler.js";
 
 const tick = 50;
 const waitAhead = 100;
-const waitForMain = 400; // after a time-out; the main thread may know where the handler was
+const waitForMain = 400; // after a timeout; the main thread's report is better, as it may have the stack
+// For a job that has waited in vain for a stopped handler. If it were released, it would come back at once.
 const snoozed = '"outcome":"snoozed","after":"1000ms"';
 
-/** Follows the cells of all jobs. It gives back those that do not start soon, and times the others from their start. */
+/** The watch of one worker. */
 export class Watch {
-  /** The jobs that wait or whose handler runs, oldest first. Some are settled already. */
+  /** The jobs that wait or whose handler runs, oldest first. Some already have an outcome, as after a timeout. */
   open: Lease[] = [];
   readonly #leases: Leases;
   readonly #settler: Settler;
@@ -26,7 +36,7 @@ export class Watch {
     this.#onTick = onTick;
   }
 
-  /** Takes the answer to a poll for so many free slots, and returns the cells of its jobs. */
+  /** Takes the jobs of a poll, and returns their cells. The first `slots` are for free slots, the rest prefetched. */
   add(jobs: LeasedJob[], slots: number): Cells | undefined {
     if (jobs.length === 0) return undefined;
     const cells = newCells(jobs.length);
@@ -62,7 +72,7 @@ export class Watch {
   check(): void {
     const now = performance.now();
     const back: [Lease, string][] = [];
-    let isLate = this.#paused; // then the jobs behind it go too, so that they keep their order
+    let isLate = this.#paused; // once a job is late, the jobs behind it go back too, to keep their order
     this.open = this.open.filter((lease) => {
       const { state } = lease.cell;
       if (state === State.running || state === State.timedOut) return this.#time(lease, now);
@@ -89,7 +99,8 @@ export class Watch {
   }
 
   #giveBack(back: [Lease, string][]): void {
-    back.reverse().sort(([a], [b]) => b.fence - a.fence); // each goes before the last
+    // A node puts each released job at the front of its queue, so the newest job must be released first.
+    back.reverse().sort(([a], [b]) => b.fence - a.fence);
     for (const [lease, outcome] of back) this.#settler.add(lease, outcome);
     this.#settler.send();
     this.#leases.send({ type: "givenBack" });
