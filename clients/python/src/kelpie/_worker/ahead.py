@@ -2,7 +2,8 @@
 
 Suppose that a child has 8 slots, its jobs take 2 ms, and a poll takes 1 ms. The child should then
 hold 20 ms of work in reserve, which is 80 jobs. That time is called the *reach*. It grows to 50 ms
-if polls are slow. Longer jobs are not prefetched, here from 20 ms on, because they gain little from it.
+if polls are slow. Longer jobs are not prefetched, here from 20 ms on, because they gain little from
+it.
 """
 
 from __future__ import annotations
