@@ -3,10 +3,8 @@ package queue
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"iter"
-	"time"
 
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/rules/errorcause"
@@ -33,9 +31,9 @@ type (
 	//
 	// It has:
 	//
-	//	Queue, ID string        // the job's queue and id
-	//	State     jobdata.State // the final state: completed, dead or cancelled
-	//	At        time.Time     // when the job ended, by Redis's clock
+	//	Queue, ID string    // the job's queue and id
+	//	State     State     // the final state: completed, dead or cancelled
+	//	At        time.Time // when the job ended, by Redis's clock
 	End = store.End
 )
 
@@ -95,96 +93,7 @@ func (c *Client) Wait(ctx context.Context, queue, id string) (Record, error) {
 	if err := cmp.Or(jobdata.CheckName("queue", queue), jobdata.CheckID(id)); err != nil {
 		return Record{}, err
 	}
-	var r Record
-	err := c.followPatiently(ctx, c.call.Reach, queue, id, func(queue string) (err error) {
-		r, err = c.waitHere(ctx, queue, id)
-		return err
-	})
-	return r, err
-}
-
-// followPatiently calls wait for a job, and calls it again in the new queue if an operator has moved the job.
-// Unlike Store.Follow, it keeps searching for the moved job through an outage of Redis.
-func (c *Client) followPatiently(ctx context.Context, reach store.Reach, queue, id string, wait func(queue string) error) error {
-	missed := wait(queue)
-	if !errors.Is(missed, ErrNoJob) {
-		return missed
-	}
-	for {
-		if err := c.store.FollowAfter(ctx, reach, missed, queue, id, wait); err == nil || !store.IsOutage(err) {
-			return err
-		}
-		if err := c.sleep(ctx, &listener{queue: queue, id: id}, 200*time.Millisecond); err != nil {
-			return err
-		}
-	}
-}
-
-// waitHere waits for the end of a job in one queue. It returns ErrNoJob if the job leaves that queue.
-func (c *Client) waitHere(ctx context.Context, queue, id string) (Record, error) {
-	// The listener must come first. Otherwise the job could end unnoticed between both steps.
-	l, err := c.listen(ctx, queue, id)
-	if err != nil {
-		return Record{}, err
-	}
-	defer c.ends.remove(l)
-	r, err := c.read(ctx, queue, id)
-	if err == nil && !isFinal(r.State) {
-		r, err = c.waitForEnd(ctx, l, r.Await)
-	}
-	if err == nil && r.State == Completed && r.onlyID() { // a job that an older program has removed looks the same
-		return Record{}, store.Wrap("wait", queue, id, errNowhere)
-	}
-	return r, err
-}
-
-// waitForEnd reads the job's state whenever l is notified, until the job has ended or is gone. It also polls,
-// because a notification can be lost. announced is true if Redis sends a notification when this job ends.
-func (c *Client) waitForEnd(ctx context.Context, l *listener, announced bool) (Record, error) {
-	for began := time.Now(); ; {
-		if err := c.sleep(ctx, l, c.pollPause(began, announced)); err != nil {
-			return Record{}, err
-		}
-		places, err := c.store.Places(ctx, l.queue, []string{l.id}) // reads no payload
-		if err == nil && hasEndedOrIsGone(places[0].State) {
-			var r Record
-			if r, err = c.read(ctx, l.queue, l.id); isFinal(r.State) {
-				return r, nil
-			}
-		}
-		if err != nil && ctx.Err() == nil && !store.IsOutage(err) {
-			return Record{}, store.Wrap("wait", l.queue, l.id, err)
-		}
-		announced = announced && err == nil // the notification may be used up
-	}
-}
-
-// pollPause returns how long a wait sleeps before it reads its job again. If the job's end is announced and
-// notifications arrive, polling is only a fallback, so the pause is the full 5 s. Otherwise the pause is an
-// eighth of the time since began, from 50 ms to 5 s, so that the end of a short job is noticed quickly.
-func (c *Client) pollPause(began time.Time, announced bool) time.Duration {
-	if announced && c.ends.failure() == nil {
-		return c.ends.poll
-	}
-	return min(max(time.Since(began)/8, 50*time.Millisecond), c.ends.poll)
-}
-
-func isFinal(s State) bool { return s == Completed || s == Dead || s == Cancelled }
-
-// hasEndedOrIsGone reports whether a wait is over. Store.Places returns "" for a job that is in no state.
-func hasEndedOrIsGone(s State) bool { return isFinal(s) || s == "" }
-
-// sleep waits until l is notified, at most for d.
-func (c *Client) sleep(ctx context.Context, l *listener, d time.Duration) error {
-	select {
-	case <-l.notified:
-	case <-time.After(d):
-	case <-c.sender.Closed():
-		return store.Wrap("wait", l.queue, l.id, ErrClosed)
-	case <-ctx.Done():
-		return store.Wrap("wait", l.queue, l.id, &store.EndedError{Why: store.EndOf(ctx)})
-	}
-	return nil
+	return wholeRecord(c.jobs.Wait(ctx, queue, id))
 }
 
 // Ends yields a notification for each job of a queue that becomes completed, dead or cancelled after the loop has
@@ -195,43 +104,8 @@ func (c *Client) sleep(ctx context.Context, l *listener, d time.Duration) error 
 // user may not use streams. A loop that falls more than 20,000 jobs behind also gets an error.
 func (c *Client) Ends(ctx context.Context, queue string) iter.Seq2[End, error] {
 	return func(yield func(End, error) bool) {
-		if err := c.yieldEnds(ctx, queue, yield); err != nil {
+		if err := c.jobs.Ends(ctx, queue, yield); err != nil {
 			yield(End{}, err)
-		}
-	}
-}
-
-func (c *Client) yieldEnds(ctx context.Context, queue string, yield func(End, error) bool) error {
-	if err := jobdata.CheckName("queue", queue); err != nil {
-		return err
-	}
-	if err := c.store.CheckStreams(ctx); err != nil {
-		return err
-	}
-	l, err := c.listen(ctx, queue, "")
-	if err != nil {
-		return err
-	}
-	defer c.ends.remove(l)
-	defer c.store.Unlisten(context.WithoutCancel(ctx), queue)
-	if err := c.store.Listen(ctx, queue); err != nil {
-		return err
-	}
-	for renewed := time.Now(); ; {
-		if err := c.sleep(ctx, l, time.Second); err != nil {
-			return err
-		}
-		if time.Since(renewed) >= pollEnds && c.store.Listen(ctx, queue) == nil {
-			renewed = time.Now()
-		}
-		if err := c.ends.failure(); errors.Is(err, ErrRefused) || errors.Is(err, ErrWrongType) || errors.Is(err, ErrClosed) {
-			return err
-		}
-		switch e, behind := c.ends.next(l); {
-		case behind:
-			return &OpError{Op: "listen", Queue: queue, Err: fmt.Errorf("the reader is more than %d ended jobs behind", maxUnread)}
-		case e != nil && !yield(*e, nil):
-			return nil
 		}
 	}
 }

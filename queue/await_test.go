@@ -27,7 +27,8 @@ func liveSpace(t *testing.T, rdb redis.UniversalClient) *space {
 	s.setTime(time.Time{})
 	ctx, cancel := context.WithTimeout(s.ctx, time.Minute)
 	t.Cleanup(cancel)
-	s.ctx, s.c.ends.poll = ctx, time.Hour
+	s.ctx = ctx
+	setPollOfEnds(s.c, time.Hour)
 	return s
 }
 
@@ -105,13 +106,20 @@ func TestARemovalEndsAWaitAtOnceAndIsNotListedAsAnEnd(t *testing.T) {
 			t.Parallel()
 			s := liveSpace(t, sharedRedis(t))
 			id := s.add(JobOptions{Await: true})
-			all, err := s.c.listen(s.ctx, q, "")
-			s.ok(err)
-			defer s.c.ends.remove(all)
+			first := make(chan End, 1)
+			go func() {
+				for e := range s.c.Ends(s.ctx, q) {
+					first <- e
+					return
+				}
+			}()
+			redistest.Eventually(t, "a listener", func() bool { return s.rdb.HExists(s.ctx, s.key("meta"), "ends").Val() })
 			if _, err := s.endDuringWait(id, func() { remove(s, id) }); !errors.Is(err, ErrNoJob) {
 				t.Errorf("Wait: %v, want ErrNoJob", err)
 			}
-			if e, _ := s.c.ends.next(all); e != nil {
+			later := s.add(JobOptions{})
+			testkit.Must(s.c.Cancel(s.ctx, q, later))
+			if e := <-first; e.ID != later {
 				t.Errorf("listed as an end: %+v", e)
 			}
 		})
@@ -120,8 +128,9 @@ func TestARemovalEndsAWaitAtOnceAndIsNotListedAsAnEnd(t *testing.T) {
 
 // TestAwaitMissesNoEnd must fail if Wait reads the state before the time.
 func TestAPlantedBugInWaitIsFound(t *testing.T) {
-	const listen, read = "\tl, err := c.listen(ctx, queue, id)\n", "\tr, err := c.read(ctx, queue, id)\n"
-	files, err := testkit.Apply(".", testkit.Edit{File: "await.go", Old: read}, testkit.Edit{File: "await.go", Old: listen, New: read + listen})
+	const listen, read = "\tl, err := c.listen(ctx, queue, id)\n", "\tr, err := c.Read(ctx, queue, id)\n"
+	const file = "../internal/store/jobstore/wait.go"
+	files, err := testkit.Apply(".", testkit.Edit{File: file, Old: read}, testkit.Edit{File: file, Old: listen, New: read + listen})
 	testkit.Check(t, err)
 	if testing.Short() {
 		return // the rest builds the package again
@@ -161,7 +170,7 @@ func TestAwaitOfAThousandCallersOutlastsARestart(t *testing.T) {
 	for want, options := range map[error][]redistest.Option{nil: {redistest.WithAOF("always")}, ErrNoJob: nil} {
 		server := redistest.Dedicated(t, options...)
 		s := liveSpace(t, server.Client(t))
-		s.c.ends.poll = pollEnds
+		setPollOfEnds(s.c, 5*time.Second) // as in production
 		read, errs := make(chan bool, 100*callers), make(chan error, callers)
 		s.afterRead(func() { read <- true })
 		for _, job := range s.c.EnqueueMany(s.ctx, slices.Repeat([]Request{{Kind: "k", JobOptions: JobOptions{Queue: q, Await: true}}}, callers)) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
+	"github.com/kelpiehq/kelpie/internal/store/jobstore"
 )
 
 // This file runs bulk operations, such as CancelAll, while the queue keeps working.
@@ -29,12 +30,8 @@ type bulk struct {
 	act       func(ctx context.Context, from State, ids []string) (string, error)
 }
 
-// formerStates maps the outcome letter that a script returns for a changed job to the state that the job had
-// before.
-var formerStates = map[byte]State{'W': Waiting, 'D': Delayed, 'A': Active, 'X': Dead, 'C': Completed, 'K': Cancelled}
-
 // bulkRefusals are the outcomes that leave a job as it is, by operation.
-var bulkRefusals = map[string]map[byte]error{"retry": retryRefusals, "edit": editRefusals, "reschedule": rescheduleRefusals}
+var bulkRefusals = map[string]map[byte]error{"retry": jobstore.RetryRefusals, "edit": jobstore.EditRefusals, "reschedule": jobstore.RescheduleRefusals}
 
 // send applies the operation to the jobs in ids that are in one of the states. If the jobs are large, the script
 // handles only the first few. step.Looked tells how many, so that the caller can send the rest again.
@@ -50,7 +47,7 @@ func (b bulk) send(ctx context.Context, states []State, ids []string) (step bulk
 	outcomes, _, _ = strings.Cut(outcomes, "L")
 	step.Looked = int64(len(outcomes))
 	for i, outcome := range []byte(outcomes) {
-		former, done := formerStates[outcome]
+		former, done := jobstore.FormerStates[outcome]
 		refusal := bulkRefusals[b.op][outcome]
 		if b.op == "retry" {
 			former, done = Dead, outcome == 'O'
@@ -108,7 +105,7 @@ func (c *Client) bulk(ctx context.Context, b bulk) iter.Seq2[Progress, error] {
 		err := c.checkBulk(ctx, b.queue, b.state, b.filter, b.allowed)
 		endsJobs := b.op == "cancel" || b.op == "remove"
 		if err == nil && scope.Start == nil && endsJobs { // if Start is set, the count has finished the transfers
-			err = c.store.FinishTransfers(ctx, b.queue)
+			err = c.jobs.FinishTransfers(ctx, b.queue)
 		}
 		if err == nil {
 			scope.Start, err = c.startOf(ctx, b.queue, *scope)
@@ -170,7 +167,7 @@ func (r *bulkRun) lookAgain(ctx context.Context) bool {
 	if len(r.again) == 0 {
 		return true
 	}
-	awaitReturn(ctx)
+	jobstore.AwaitReturn(ctx)
 	r.progress = r.progress.totals()
 	ids := r.again[:min(int64(len(r.again)), r.filter.room(r.taken))]
 	var err error

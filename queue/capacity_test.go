@@ -9,7 +9,6 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/internal/store/callopts"
 )
 
 func (s *space) wantFull(o JobOptions) {
@@ -48,7 +47,9 @@ func TestACapacityCountsOpenJobs(t *testing.T) {
 		s.ok(s.c.Retry(s.ctx, q, []string{running.ID})[0].Err) // accepted jobs pass
 		s.ok(s.c.SetLimits(s.ctx, q, Limits{Capacity: new(1)}))
 		s.settle(n, s.one(n).Settle("n", errBroke))
-		_, err = s.c.WithCallOptions(callopts.Options{IgnoreCapacity: true}).Enqueue(s.ctx, Request{Kind: "k", JobOptions: JobOptions{Queue: q, ID: "b"}})
+		exempt := Request{Kind: "k", JobOptions: JobOptions{Queue: q, ID: "b"}}
+		private.IgnoreCapacity(&exempt)
+		_, err = s.c.Enqueue(s.ctx, exempt)
 		s.ok(err)
 		if info, err := s.c.Queue(s.ctx, q); err != nil || info.Waiting+info.Delayed != 6 || !info.RefusedAt.Equal(s.now) {
 			t.Errorf("the queue is %+v, %v", info, err)

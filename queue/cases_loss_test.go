@@ -171,7 +171,7 @@ func TestABulkRevivalIsInterruptedAndMadeAgain(t *testing.T) {
 				t.Error(r.Err)
 			}
 		}
-		if unknown != RetryBatch || len(p.executed) != 1 {
+		if unknown != retryBatch || len(p.executed) != 1 {
 			t.Errorf("%d unknown, want one batch", unknown)
 		}
 		s.conserved()

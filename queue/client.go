@@ -10,7 +10,8 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/internal/store/callopts"
+	"github.com/kelpiehq/kelpie/internal/store/jobstore"
+	"github.com/kelpiehq/kelpie/internal/store/queuestore"
 	"github.com/kelpiehq/kelpie/internal/store/sender"
 )
 
@@ -37,17 +38,17 @@ const DefaultMaxPayload = 1 << 20
 // concurrent calls into fewer round trips.
 type Client struct {
 	*clientState
-	call callopts.Options // see WithCallOptions
+	jobs *jobstore.Client // it has the only state in which clients with one clientState differ: see controls.WithReach
 }
 
-// clientState is shared by a client from New and all clients that WithCallOptions derives from it.
+// clientState is shared by a client from New and all clients that controls.WithReach derives from it.
 type clientState struct {
 	storeHolder
 	store  *store.Store
 	opts   Options
 	sender *sender.Client // sends the commands that change a queue
+	queues queuestore.Changer
 	hooks  atomic.Pointer[[]EnqueueHook]
-	ends   endReader
 }
 
 // storeHolder lets Kelpie's own packages call store.Of with a Client. Under the name Holder, the field would be public.
@@ -77,9 +78,9 @@ func New(rdb redis.UniversalClient, o Options) (*Client, error) {
 	}
 	s := store.New(rdb, o.Prefix)
 	s.MaxPayload, s.Patience = o.MaxPayload, o.Patience
-	c := &Client{clientState: &clientState{storeHolder: store.Hold(s), store: s, opts: o, sender: sender.New(s, rdb, o.Patience), ends: endReader{poll: pollEnds}}}
-	s.Deliver, s.AwaitOutput, s.RunSchedule = c.deliver, c.awaitOutput, c.runScheduleAt
-	return c, nil
+	through := sender.New(s, rdb, o.Patience)
+	shared := &clientState{storeHolder: store.Hold(s), store: s, opts: o, sender: through, queues: queuestore.Of(s).Through(through)}
+	return &Client{shared, jobstore.New(s, through)}, nil
 }
 
 // Close waits for the commands that are in flight, and makes the client reject new commands with ErrClosed. It
@@ -88,14 +89,3 @@ func (c *Client) Close() error {
 	c.sender.Close()
 	return nil
 }
-
-// WithCallOptions returns a client whose calls use the options o in addition to the options of c. Both clients
-// share their connections and hooks, and Close closes both. It is for Kelpie's own packages and may change with
-// any release.
-func (c *Client) WithCallOptions(o callopts.Options) *Client {
-	return &Client{c.clientState, c.call.Merge(o)}
-}
-
-// CallOptions returns the options that WithCallOptions has set. It is for Kelpie's own packages and may change
-// with any release.
-func (c *Client) CallOptions() callopts.Options { return c.call }

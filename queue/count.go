@@ -47,7 +47,7 @@ func (c *Client) countAll(ctx context.Context, queue string, s State, f Filter, 
 	if s == Unfinished {
 		all, err = bulkstore.Of(c.store).UnfinishedSizes(ctx, queue)
 	} else {
-		all[s], err = c.size(ctx, queue, s)
+		all[s], err = c.jobs.Size(ctx, queue, s)
 	}
 	for _, state := range f.statesOf(s) {
 		sizes[state] = min(all[state], f.room(n))
@@ -89,17 +89,4 @@ func (c *Client) countMatches(ctx context.Context, queue string, s State, f Filt
 		}
 	}
 	return n, nil
-}
-
-func (c *Client) size(ctx context.Context, queue string, s State) (int64, error) {
-	switch s {
-	case Active:
-		return c.store.Redis.HLen(ctx, c.store.Keys.Of(queue, "active")).Result()
-	case Waiting:
-		pipe := c.store.Pipeline()
-		n := c.store.CountWaiting(ctx, pipe, queue)
-		store.SendPipeline(ctx, pipe)
-		return n.Size(), n.Err()
-	}
-	return c.store.Redis.ZCard(ctx, c.store.Keys.Of(queue, string(s))).Result()
 }

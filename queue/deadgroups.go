@@ -28,8 +28,8 @@ type DeadGroup struct {
 	// Queue and Kind are the queue and the kind of the jobs.
 	Queue, Kind string
 
-	// Error is the [ErrorLine] of the jobs' last attempts, with # in place of each number, id, time and address.
-	// An exit status or an HTTP status stays.
+	// Error is the line of the jobs' last errors that names the cause, with # in place of each number, id, time and
+	// address. An exit status or an HTTP status stays.
 	Error string
 
 	// Jobs is the number of dead jobs with this cause.

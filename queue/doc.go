@@ -1,17 +1,42 @@
-// Package queue enqueues background jobs in Redis, looks them up and manages them. A process that runs the jobs
-// is called a node; see package node. All clients and nodes with the same Redis and Options.Prefix share one
-// namespace, which means that they see the same queues and jobs.
+// Package queue enqueues background jobs in Redis, looks them up and manages them. This program enqueues a job:
 //
-// # Enqueue
+//	package main
 //
-// A kind names a type of job and its input. Define it once, where producers and handlers
-// can import it:
+//	import (
+//		"context"
+//		"log"
 //
+//		"github.com/kelpiehq/kelpie/queue"
+//	)
+//
+//	type Mail struct{ To string }
+//
+//	// A kind names a type of job and its input. Define it once, where producers and handlers can import it.
 //	var SendMail = queue.Define[Mail]("send-mail", queue.JobOptions{Queue: "mail"})
 //
-//	rdb, err := queue.Connect("redis://localhost:6379")
-//	c, err := queue.New(rdb, queue.Options{})
-//	id, err := SendMail.Enqueue(ctx, c, Mail{To: "ann"})
+//	func main() {
+//		rdb, err := queue.Open("redis://localhost:6379")
+//		if err != nil {
+//			log.Fatal(err)
+//		}
+//		defer rdb.Close()
+//		c, err := queue.New(rdb, queue.Options{})
+//		if err != nil {
+//			log.Fatal(err)
+//		}
+//		defer c.Close()
+//
+//		id, err := SendMail.Enqueue(context.Background(), c, Mail{To: "ann@example.com"})
+//		if err != nil {
+//			log.Fatal(err)
+//		}
+//		log.Println("stored the job", id)
+//	}
+//
+// A process that runs the jobs is called a node; see package node. All clients and nodes with the same Redis and
+// Options.Prefix share one namespace, which means that they see the same queues and jobs.
+//
+// # Enqueue
 //
 // The job is stored when Enqueue returns without an error. After ErrUnknown the job may or may not be stored. If
 // you chose its id (JobOptions.ID), you can then safely call Enqueue again.
@@ -26,7 +51,7 @@
 //
 // A node runs a handler for each kind:
 //
-//	handler := SendMail.Handler(func(ctx context.Context, job *queue.Job[Mail]) error {
+//	node.Handle(n, SendMail, func(ctx context.Context, job *queue.Job[Mail]) error {
 //		return send(ctx, job.In)
 //	})
 //

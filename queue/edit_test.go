@@ -11,7 +11,8 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/jobdata"
-	"github.com/kelpiehq/kelpie/internal/store/callopts"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
@@ -206,9 +207,10 @@ func TestAnEditRefusesAnotherVersion(t *testing.T) {
 		for _, id := range []string{"dead", "waiting"} {
 			r := s.record(id)
 			h := jobdata.Header{Kind: r.Kind, MaxAttempts: r.MaxAttempts, Priority: r.Priority, Enqueued: r.EnqueuedAt.UnixMilli()}
-			c := s.c.WithCallOptions(callopts.Options{EditVersion: jobdata.EditVersion(h, r.State, r.Payload)})
+			change := bulkstore.Change{Action: store.ActionEdit, EditVersion: jobdata.EditVersion(h, r.State, r.Payload)}
 			for i, want := range []error{nil, jobdata.ErrChanged} {
-				if _, err := c.Edit(s.ctx, q, id, Edit{Payload: fmt.Append(nil, i)}); !errors.Is(err, want) {
+				change.Payload = fmt.Append(nil, i)
+				if _, err := s.c.changeOne(s.ctx, q, id, change); !errors.Is(err, want) {
 					t.Errorf("edit %d of the %s job: %v, want %v", i+1, id, err, want)
 				}
 			}

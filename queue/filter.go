@@ -59,14 +59,8 @@ type Filter struct {
 	// Use it for relative times such as "the last hour" on a Redis Cluster, where each master has its own clock.
 	Shift func(queue string) (since, until time.Duration) `json:"-"`
 
-	scope bulkstore.Scope
-}
-
-// Within returns a copy of the filter that carries the internal options of a bulk operation. It is for Kelpie's
-// own packages and may change with any release.
-func (f Filter) Within(s bulkstore.Scope) Filter {
-	f.scope = s
-	return f
+	scope      bulkstore.Scope
+	onSearched func(jobs int) // called after each step of a search, with the number of jobs that the step has read
 }
 
 // statesOf returns the states that s stands for.

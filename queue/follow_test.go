@@ -8,7 +8,6 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/internal/store/callopts"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 )
 
@@ -66,11 +65,11 @@ func TestACallByIDFollowsItsJob(t *testing.T) {
 					s.reset()
 					id := s.add(JobOptions{ID: chosen, Delay: 24 * time.Hour})
 					home, found := move(s, id), ""
-					hidden := call(s.ctx, s.c.WithCallOptions(callopts.Options{Reach: store.Reach{MayUse: func(queue string) bool { return queue == q }}}), q, id)
+					hidden := call(s.ctx, private.WithReach(s.c, store.Reach{MayUse: func(queue string) bool { return queue == q }}), q, id)
 					if moved, ok := errors.AsType[*store.MovedError](hidden); !ok || moved.Queue != "" {
 						t.Errorf("%s of %q, %s, without a right there: %v", name, chosen, way, hidden)
 					}
-					if err := call(s.ctx, s.c.WithCallOptions(callopts.ReportQueue(&found)), q, id); err != nil || found != home {
+					if err := call(s.ctx, private.WithReach(s.c, store.ReportQueue(&found)), q, id); err != nil || found != home {
 						t.Errorf("%s of %q, %s: %v in queue %q", name, chosen, way, err, found)
 					}
 				}

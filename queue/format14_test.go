@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
@@ -152,7 +153,7 @@ func checkSavedReceipt(t *testing.T, c *queue.Client) {
 	}
 	job := queue.Request{Kind: "ok", JobOptions: queue.JobOptions{Queue: "later", ID: "outbox-1"}}
 	rows := []store.OutboxRow{{UUID: "d0140412afbd7011801f402f6c724b77"}}
-	if err := c.EnqueueRows(t.Context(), []queue.Request{job}, rows, now.UnixMilli()); err != nil || !rows[0].Repeat {
+	if err := queuecontrol.Private.EnqueueRows(t.Context(), c, []queue.Request{job}, rows, now.UnixMilli()); err != nil || !rows[0].Repeat {
 		t.Errorf("the row does not count as relayed: %+v, %v", rows[0], err)
 	}
 }

@@ -8,7 +8,6 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/internal/store/sender"
 )
 
 type (
@@ -188,7 +187,7 @@ func (g Groups) Limit(ctx context.Context, group string, l GroupLimit) error {
 
 // configure sends the arguments of configure.lua for a group.
 func (g Groups) configure(ctx context.Context, op, group, limit, rate, weight, paused string) error {
-	return g.c.change(ctx, op, g.queue, sender.Command{Script: store.ConfigureScript, Args: []any{group, limit, rate, weight, paused}})
+	return g.c.queues.Configure(ctx, op, g.queue, []any{group, limit, rate, weight, paused})
 }
 
 // Reset removes the concurrency limit, the rate limit and the weight of a group, so that the defaults apply. A
@@ -255,5 +254,5 @@ func (g Groups) check(ctx context.Context) error {
 	if err := jobdata.CheckName("queue", g.queue); err != nil {
 		return err
 	}
-	return store.Wrap("read groups", g.queue, "", g.c.requireQueue(ctx, g.queue))
+	return store.Wrap("read groups", g.queue, "", g.c.store.RequireQueue(ctx, g.queue))
 }

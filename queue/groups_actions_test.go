@@ -10,7 +10,6 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
-	"github.com/kelpiehq/kelpie/internal/store/callopts"
 )
 
 // actions has each step of the model of groups as often as it should happen in a hundred.
@@ -160,7 +159,9 @@ func (m *groupModel) revive() {
 	spread := map[time.Duration]*bulkstore.Spread{time.Second: bulkstore.NewSpread(time.Second, 2)}
 	for _, j := range m.in(nil, Dead) {
 		o := RetryOptions{Over: oneOf(m, 0, time.Second), Priority: oneOf(m, nil, nil, Priority(1), Priority(8))}
-		if err := m.c.WithCallOptions(callopts.Options{Spread: spread[o.Over]}).Retry(m.ctx, q, []string{j.id}, o)[0].Err; !errors.Is(err, ErrDuplicate) && !errors.Is(err, ErrWrongState) {
+		retry := o.change()
+		retry.Spread = spread[o.Over]
+		if err := m.c.jobs.Retry(m.ctx, q, []string{j.id}, retry)[0].Err; !errors.Is(err, ErrDuplicate) && !errors.Is(err, ErrWrongState) {
 			m.ok(err)
 			j.priority = *cmp.Or(o.Priority, &j.priority)
 		}

@@ -57,13 +57,13 @@ type (
 	//	Timeout    time.Duration // how long this attempt may run
 	//	Payload    []byte        // the job's input, exactly as it was enqueued
 	//	Group      string        // the job's group key, such as a tenant, or ""
-	//	Order      jobdata.Order // how the job is ordered within its group, or "" if it is not ordered
-	//	Meta       jobdata.Meta  // the key-value metadata that the job was enqueued with
+	//	Order      Order         // how the job is ordered within its group, or "" if it is not ordered
+	//	Meta       Meta          // the key-value metadata that the job was enqueued with
 	//	Flow, Step string        // the id of the job's flow and the name of its step, or "" outside a flow
 	//
 	//	func HoldGroup(d time.Duration)
 	//	func Now() time.Time
-	//	func Backoff() jobdata.Backoff
+	//	func Backoff() Backoff
 	//	func Progress(fraction float64, text string)
 	//	func Log(line string)
 	//	func Result(v any) (err error)

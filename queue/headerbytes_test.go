@@ -104,7 +104,7 @@ func TestAScheduleHasTheOldBytes(t *testing.T) {
 		s.Job.Retention, s.Job.Await = d.duration(), zeroOr(d, true)
 		want, err := oldScheduleHeader(s)
 		d.same("the error of the old code", err, nil)
-		stored, err := s.Definition()
+		stored, err := s.definition()
 		d.same("the error", err, nil)
 		d.same("the header", stored.Header, want)
 		d.same("HasExpect", stored.HasExpect(), s.Expect != 0)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/jobstore"
 )
 
 // The values that a job gets for the JobOptions that are not set.
@@ -30,7 +31,7 @@ const (
 const MaxMaxAttempts = 1_000_000
 
 // MaxDue is the latest time that JobOptions.At accepts: the end of the year 9999.
-var MaxDue = time.Date(9999, 12, 31, 23, 59, 59, 999_000_000, time.UTC)
+var MaxDue = jobdata.MaxDue
 
 // JobOptions control where, when and how often a job runs. The zero value suits most jobs.
 //
@@ -199,17 +200,10 @@ func (o *JobOptions) check() error {
 			return err
 		}
 	}
+	if err := cmp.Or(jobdata.CheckDue(o.Delay, o.At), jobdata.CheckPriority(o.Priority)); err != nil {
+		return err
+	}
 	switch {
-	case o.Delay != 0 && !o.At.IsZero():
-		return fmt.Errorf("delay %v and at %v: give one of them%w", o.Delay, o.At, jobdata.BadInput)
-	case o.Delay > jobdata.MaxDelay:
-		return fmt.Errorf("delay %v: must be at most 100 years%w", o.Delay, jobdata.BadInput)
-	case !o.At.IsZero() && o.At.Before(time.UnixMilli(0)):
-		return fmt.Errorf("at %v: must not be before 1970%w", o.At.UTC().Format(time.RFC3339), jobdata.BadInput)
-	case o.At.After(MaxDue):
-		return fmt.Errorf("at %v: must not be after %v%w", o.At, MaxDue.Format(time.RFC3339), jobdata.BadInput)
-	case *o.Priority < 0 || *o.Priority > 9:
-		return fmt.Errorf("priority %d: must be 0 to 9%w", *o.Priority, jobdata.BadInput)
 	case o.MaxAttempts < 1 || o.MaxAttempts > MaxMaxAttempts:
 		return fmt.Errorf("max attempts %d: must be 1 to %d%w", o.MaxAttempts, MaxMaxAttempts, jobdata.BadInput)
 	case o.Timeout < time.Millisecond || o.Timeout > jobdata.MaxDelay:
@@ -385,107 +379,77 @@ func (c *Client) Job(ctx context.Context, queue, id string) (Record, error) {
 	return c.read(ctx, queue, id)
 }
 
-// newRecord builds a Record from a job's stored body (header and payload) and from tried, the stored history of
-// its attempts. The caller must then set the state with place.
-func newRecord(queue, id string, body []byte, tried string) (Record, jobdata.Header) {
-	h, payload, err := jobdata.ParseBody(body)
+// newRecord builds a Record from a job as Redis stores it.
+func newRecord(j *jobstore.Job) Record {
+	h := &j.Header
 	r := Record{
-		ID: id, Queue: queue, Kind: h.Kind, MaxAttempts: h.MaxAttempts, Priority: h.Priority,
+		ID: j.ID, Queue: j.Queue, Kind: h.Kind, MaxAttempts: h.MaxAttempts, Priority: h.Priority,
 		Timeout: h.Timeout, Retention: h.Retention, Backoff: h.Backoff,
-		Payload: payload, PayloadSize: len(payload), Unique: h.Unique.Text(), Await: h.Await, Group: h.Group, Order: h.Order, Meta: h.Meta,
+		Payload: j.Payload, PayloadSize: len(j.Payload), Unique: h.Unique.Text(), Await: h.Await, Group: h.Group, Order: h.Order, Meta: h.Meta,
 		Schedule: h.Schedule,
 	}
-	if err != nil {
-		r.Broken, r.Payload, r.PayloadSize = err.Error(), body, len(body)
+	if j.Broken != nil {
+		r.Broken = j.Broken.Error()
 	} else {
 		r.EnqueuedAt, r.DueAt = time.UnixMilli(h.Enqueued).UTC(), time.UnixMilli(h.DueAt()).UTC()
 	}
 	if h.Flow != nil {
 		r.Flow, r.Step = h.Flow.Flow, h.Flow.Step
 	}
-	if err == nil && h.Expires > 0 {
+	if j.Broken == nil && h.Expires > 0 {
 		r.ExpiresAt = r.DueAt.Add(h.Expires)
 	}
-	if tried != "" {
-		t := jobdata.ParseHistory(tried)
+	if j.History != "" {
+		t := jobdata.ParseHistory(j.History)
 		r.Attempts, r.Stalls, r.Failures = t.Spent, t.Stalls, max(t.Spent-t.Stalls+t.FreeStalls(), 0)
 		r.SnoozedForTurn = t.ForTurn
 		r.Errors, r.ErrorCount, r.Interruptions = t.Failures(), t.Errors, t.Interruptions()
 	}
-	return r, h
+	r.place(j.Place, h)
+	if !r.FinishedAt.IsZero() && !r.onlyID() { // only a job that has ended has a last attempt
+		r.LastNode, r.LastStart = h.ParseLastAttempt(j.Lines)
+	}
+	return r
 }
 
 // place sets the state and the fields that depend on it.
-func (r *Record) place(s State, score float64, token string, h jobdata.Header) {
-	r.State = s
-	switch s {
+func (r *Record) place(at store.Place, h *jobdata.Header) {
+	r.State = at.State
+	switch at.State {
 	case Delayed:
-		r.DueAt = time.UnixMilli(int64(score)).UTC()
+		r.DueAt = time.UnixMilli(int64(at.Score)).UTC()
 	case Dead:
-		r.FinishedAt = time.UnixMilli(int64(score)).UTC()
+		r.FinishedAt = time.UnixMilli(int64(at.Score)).UTC()
 	case Completed, Cancelled:
 		kept, headerOnly := h.KeepFor()
-		r.FinishedAt, r.Forgotten = time.UnixMilli(int64(score)-kept).UTC(), headerOnly
+		r.FinishedAt, r.Forgotten = time.UnixMilli(int64(at.Score)-kept).UTC(), headerOnly
 	case Active:
-		fence, session := jobdata.SplitToken(token)
+		fence, session := jobdata.SplitToken(at.Token)
 		r.Fence, r.Holder = jobdata.ParseInt(fence), session
-	}
-}
-
-// setLastAttempt sets LastNode and LastStart from the job's entry in the Redis hash "lines". Call place first,
-// because only a job that has ended gets these fields.
-func (r *Record) setLastAttempt(lines string, h jobdata.Header) {
-	if !r.FinishedAt.IsZero() && !r.onlyID() {
-		r.LastNode, r.LastStart = h.ParseLastAttempt(lines)
 	}
 }
 
 // read is Job without validation of the arguments.
 func (c *Client) read(ctx context.Context, queue, id string) (Record, error) {
-	return store.RepeatRead(ctx, c.store, func() (Record, error) { return c.readNow(ctx, queue, id) })
+	return wholeRecord(c.jobs.Read(ctx, queue, id))
 }
 
-// readNow reads a job in one pipeline. A pipeline is not atomic, so readNow looks up the job's state before and
-// after the other reads, and starts again if the two differ.
-func (c *Client) readNow(ctx context.Context, queue, id string) (Record, error) {
-	for look := 1; ; look++ {
-		pipe := c.store.Pipeline()
-		before := c.store.Lookup(ctx, pipe, queue, id)
-		body := pipe.HGet(ctx, c.store.Keys.Of(queue, "jobs"), id)
-		tried := pipe.HGet(ctx, c.store.Keys.Of(queue, "tries"), id)
-		result := pipe.HGet(ctx, c.store.Keys.Of(queue, "results"), id)
-		progress := pipe.HGet(ctx, c.store.Keys.Of(queue, "progress"), id)
-		log := pipe.HGet(ctx, c.store.Keys.Of(queue, "lines"), id)
-		after := c.store.Lookup(ctx, pipe, queue, id)
-		if err := store.PipelineError(pipe.Exec(ctx)); err != nil {
-			return Record{}, store.Wrap("read", queue, id, err)
-		}
-		where := after.Place()
-		if before.Place() != where && look < store.MaxLookups {
-			continue // the job changed its state, so the replies may be inconsistent
-		}
-		if body.Err() != nil {
-			return Record{}, store.Wrap("read", queue, id, errNowhere)
-		}
-		r, h := newRecord(queue, id, []byte(body.Val()), tried.Val())
-		if h.MovedTo != "" {
-			return Record{}, store.Wrap("read", queue, id, &store.MovedError{Queue: h.MovedTo})
-		} else if h.Removed {
-			return Record{}, store.Wrap("read", queue, id, errRemoved)
-		}
-		r.place(where.State, where.Score, where.Token, h)
-		r.setLastAttempt(log.Val(), h)
-		r.Progress, r.Worker, _ = jobdata.ParseProgress(progress.Val(), where.Token)
-		if !r.onlyID() {
-			r.Result = h.ParseResult(result.Val())
-			r.Log, r.LogStarts = h.ParseLog(log.Val())
-		}
-		if h.Saved {
-			err := c.readSaved(ctx, &r)
-			return r, err
-		}
-		return r, nil
+// wholeRecord is newRecord for the result of a call that has read all of a job, and not only its header.
+func wholeRecord(j *jobstore.Job, err error) (Record, error) {
+	if err != nil {
+		return Record{}, err
 	}
+	r := newRecord(j)
+	r.Progress, r.Worker, _ = jobdata.ParseProgress(j.Progress, j.Place.Token)
+	if !r.onlyID() {
+		r.Result = j.Header.ParseResult(j.Result)
+		r.Log, r.LogStarts = j.Header.ParseLog(j.Lines)
+	}
+	r.Saved = j.Saved
+	if r.State == Delayed {
+		r.WaitsFor = jobdata.WaitUntil(r.Saved, r.DueAt)
+	}
+	return r, nil
 }
 
 // Node returns the name of the node that runs an active job. For a job that has ended, it returns the node that

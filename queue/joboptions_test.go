@@ -67,7 +67,7 @@ func TestNoJobOptionGetsLost(t *testing.T) {
 			}
 
 			only.Group = cmp.Or(only.Group, without.Group)
-			d, err := Schedule{Name: "s", Cron: "@daily", Job: Request{Kind: "a", JobOptions: only}}.Definition()
+			d, err := Schedule{Name: "s", Cron: "@daily", Job: Request{Kind: "a", JobOptions: only}}.definition()
 			if errors.Is(err, ErrBadInput) {
 				return // a schedule refuses the option
 			}

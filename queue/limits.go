@@ -6,7 +6,6 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/internal/store/sender"
 )
 
 type (
@@ -16,12 +15,12 @@ type (
 	//
 	// It has:
 	//
-	//	Active      *int          // how many jobs of the queue may run at once
-	//	Rate        *jobdata.Rate // how fast the queue's attempts may start
-	//	GroupActive *int          // the default for how many jobs of each group may run at once
-	//	GroupRate   *jobdata.Rate // the default rate limit of each group
-	//	Capacity    *int          // how many waiting, delayed and active jobs the queue may contain in total
-	//	DeadLimit   *int          // how many dead jobs the queue keeps; 0 means all
+	//	Active      *int  // how many jobs of the queue may run at once
+	//	Rate        *Rate // how fast the queue's attempts may start
+	//	GroupActive *int  // the default for how many jobs of each group may run at once
+	//	GroupRate   *Rate // the default rate limit of each group
+	//	Capacity    *int  // how many waiting, delayed and active jobs the queue may contain in total
+	//	DeadLimit   *int  // how many dead jobs the queue keeps; 0 means all
 	//	// Retention is how long the queue keeps a completed or cancelled job that sets no retention of its own. A new
 	//	// value applies only to jobs that are enqueued afterwards. 0 means that the queue has no default retention.
 	//	Retention *time.Duration
@@ -73,7 +72,7 @@ func (c *Client) SetLimits(ctx context.Context, queue string, l Limits) error {
 			changes = append(changes, store.SettingSet, s.Name, value, "")
 		}
 	}
-	return c.change(ctx, "limit", queue, sender.Command{Script: store.ConfigureScript, Args: store.ConfigureArgs(changes)})
+	return c.queues.Configure(ctx, "limit", queue, store.ConfigureArgs(changes))
 }
 
 // ResetLimits removes the overrides that SetLimits has made, so that the values that the nodes declare in their
@@ -92,7 +91,7 @@ func (c *Client) ResetLimits(ctx context.Context, queue string, settings ...stri
 		}
 		changes = append(changes, store.SettingReset, name, "", "")
 	}
-	return c.change(ctx, "reset limits", queue, sender.Command{Script: store.ConfigureScript, Args: store.ConfigureArgs(changes)})
+	return c.queues.Configure(ctx, "reset limits", queue, store.ConfigureArgs(changes))
 }
 
 // SetRetention sets how long a queue keeps the completed and cancelled jobs that set no JobOptions.Retention.

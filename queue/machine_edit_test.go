@@ -75,10 +75,7 @@ func (a *machine) editIn(t *rapid.T, queue, target string, ids []string) {
 	if target != "" {
 		token = fmt.Sprint("token", len(a.sent))
 	}
-	run := &editor{client: a.s.c, queue: queue, edit: e}
-	jobs, err := run.derive(a.s.ctx, ids)
-	a.s.ok(err)
-	_, _ = run.do(a.s.ctx, queue, run.command(from, token, jobs))
+	_, _ = a.s.c.jobs.NewEditor(a.s.ctx, queue, e.change()).Park(a.s.ctx, from, token, ids)
 	a.asked(t, "edit", func(client string, turn, age int64) (string, string) {
 		return a.modelOf(queue).edit(client, turn, age, from, e, token, ids)
 	})
@@ -123,7 +120,7 @@ func (a *machine) step(t *rapid.T, f *finisher) {
 		})
 		return
 	}
-	args := append([]any{f.Token, f.outcomes}, anys(f.ids)...)
+	args := append([]any{f.Token, f.outcomes}, store.Args(f.ids)...)
 	_, err := a.s.c.sender.Do(a.s.ctx, f.Source, sender.Command{Script: store.DepartScript, Args: args})
 	a.asked(t, "depart", func(client string, turn, age int64) (string, string) {
 		return a.modelOf(f.Source).depart(client, turn, age, f.Token, f.outcomes, f.ids)
@@ -141,7 +138,7 @@ func (a *machine) changeOtherQueue(t *rapid.T) {
 		return
 	}
 	ids := []string{pick(t, "id", stored...)}
-	_, _ = a.s.c.remove(a.s.ctx, otherQueue, "", false, ids)
+	_, _ = a.s.c.jobs.Remove(a.s.ctx, otherQueue, "", false, ids)
 	a.asked(t, "remove", func(client string, turn, age int64) (string, string) {
 		return a.modelOf(otherQueue).removeJobs(client, turn, age, false, ids)
 	})

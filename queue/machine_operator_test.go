@@ -29,7 +29,7 @@ func (a *machine) lately(t *rapid.T) []string {
 func (a *machine) cancel(t *rapid.T) {
 	a.some(t)
 	ids, from := a.lately(t), pick(t, "from", "", "", "", Waiting, Delayed, Active)
-	_, _ = a.s.c.cancel(a.s.ctx, q, from, ids)
+	_, _ = a.s.c.jobs.Cancel(a.s.ctx, q, from, ids)
 	a.asked(t, "cancel", func(client string, turn, age int64) (string, string) {
 		return a.m.cancelJobs(client, turn, age, from, ids)
 	})
@@ -38,7 +38,7 @@ func (a *machine) cancel(t *rapid.T) {
 func (a *machine) remove(t *rapid.T) {
 	a.some(t)
 	ids, force := a.lately(t), rapid.Bool().Draw(t, "force")
-	_, _ = a.s.c.remove(a.s.ctx, q, "", force, ids)
+	_, _ = a.s.c.jobs.Remove(a.s.ctx, q, "", force, ids)
 	a.asked(t, "remove", func(client string, turn, age int64) (string, string) {
 		return a.m.removeJobs(client, turn, age, force, ids)
 	})

@@ -15,6 +15,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 )
 
@@ -205,7 +206,7 @@ func (a *machine) some(t *rapid.T) {
 func (a *machine) reschedule(t *rapid.T) {
 	a.some(t)
 	id, delay := a.id(t), pick(t, "delay", 0, time.Millisecond, 5*time.Second)
-	_, _ = a.s.c.rescheduleOne(a.s.ctx, q, id, delay, time.Time{})
+	_, _, _ = a.s.c.jobs.SendReschedule(a.s.ctx, q, bulkstore.DueTime{Delay: delay}, nil, "", []string{id})
 	client := *senderID(a.s.c)
 	turn, age := a.command()
 	a.did(t, "reschedule", func() string { return join(a.m.reschedule(client, turn, age, id, delay.Milliseconds())) })
@@ -218,7 +219,9 @@ func (a *machine) revive(t *rapid.T) {
 		t.Skip("nothing to revive")
 	}
 	o := RetryOptions{Over: pick(t, "over", 0, time.Millisecond, time.Minute), Priority: pick(t, "priority", nil, Priority(5), Priority(1))}
-	a.s.c.retryHere(a.s.ctx, q, ids, o)
+	retry := o.change()
+	retry.Spread = bulkstore.NewSpread(o.Over, int64(len(ids)))
+	a.s.c.jobs.NewRetrier(q, retry).All(a.s.ctx, ids)
 	client := *senderID(a.s.c)
 	turn, age := a.command()
 	a.did(t, "revive", func() string { return join(a.m.revive(client, turn, age, ids, o)) })

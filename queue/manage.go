@@ -2,14 +2,12 @@ package queue
 
 import (
 	"context"
-	"fmt"
 	"iter"
 	"slices"
 
-	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
-	"github.com/kelpiehq/kelpie/internal/store/sender"
+	"github.com/kelpiehq/kelpie/internal/store/jobstore"
 )
 
 // Cancel cancels a job. A waiting or delayed job ends at once, and Cancel returns the state Cancelled.
@@ -25,32 +23,6 @@ func (c *Client) Cancel(ctx context.Context, queue, id string) (State, error) {
 	return c.changeOne(ctx, queue, id, bulkstore.Change{Action: store.ActionCancel})
 }
 
-// follow runs a call that names a job by its id. If an operator has moved the job to another queue, follow
-// repeats the call in that queue.
-func follow[T any](ctx context.Context, c *Client, queue, id string, call func(queue string) (T, error)) (out T, _ error) {
-	err := c.store.Follow(ctx, c.call.Reach, queue, id, func(queue string) (err error) {
-		out, err = call(queue)
-		return err
-	})
-	return out, err
-}
-
-func (c *Client) cancelHere(ctx context.Context, queue string, ids []string) []bulkstore.Changed {
-	send := func(ids []string) (string, error) { return c.cancel(ctx, queue, "", ids) }
-	read := func(outcome byte) (State, error) {
-		switch outcome {
-		case 'W', 'D':
-			return Cancelled, nil
-		case 'A':
-			return Active, nil
-		case 'E':
-			return "", errHasEnded
-		}
-		return "", ErrNoJob
-	}
-	return byID{"cancel", queue, send, read}.run(ids, c.checkJobs(ctx, queue, ids))
-}
-
 // Remove deletes a job from Redis and returns the state that the job had. An active job is removed only if
 // force is true, and Redis then rejects the result of its handler. If the job was enqueued with JobOptions.ID,
 // that id cannot be reused until 10 minutes after the job has ended or was removed.
@@ -64,54 +36,6 @@ func (c *Client) cancelHere(ctx context.Context, queue string, ids []string) []b
 func (c *Client) Remove(ctx context.Context, queue, id string, force bool) (State, error) {
 	return c.changeOne(ctx, queue, id, bulkstore.Change{Action: store.ActionRemove, Force: force})
 }
-
-func (c *Client) removeHere(ctx context.Context, queue string, ids []string, force bool) []bulkstore.Changed {
-	send := func(ids []string) (string, error) { return c.remove(ctx, queue, "", force, ids) }
-	read := func(outcome byte) (State, error) {
-		switch outcome {
-		case 'R':
-			return "", errIsActive
-		case 'F':
-			return "", fmt.Errorf("%w: only its id is left, until 10 minutes after its end", ErrWrongState)
-		case 'N':
-			return "", ErrNoJob
-		}
-		return formerStates[outcome], nil
-	}
-	return byID{"remove", queue, send, read}.run(ids, c.checkJobs(ctx, queue, ids))
-}
-
-// requireJobs returns ErrNoJob for a queue that has no job at all.
-func (c *Client) requireJobs(ctx context.Context, queue string) error {
-	n, err := store.RepeatRead(ctx, c.store, func() (int64, error) {
-		return c.store.Redis.HLen(ctx, c.store.Keys.Of(queue, "jobs")).Result()
-	})
-	if err == nil && n == 0 {
-		err = ErrNoJob
-	}
-	return err
-}
-
-// cancel cancels jobs with one command, and returns an outcome letter for each id. from lists the states that
-// the jobs may have, separated by spaces, or is "" for any state.
-func (c *Client) cancel(ctx context.Context, queue string, from State, ids []string) (string, error) {
-	return c.sender.Do(ctx, queue, sender.Command{Script: store.CancelScript, Args: append([]any{string(from)}, anys(ids)...)})
-}
-
-func (c *Client) remove(ctx context.Context, queue string, from State, force bool, ids []string) (string, error) {
-	return c.sender.Do(ctx, queue, sender.Command{Script: store.RemoveScript, Args: append([]any{string(from), store.Flag(force)}, anys(ids)...)})
-}
-
-func anys(ids []string) []any {
-	out := make([]any, len(ids))
-	for i, id := range ids {
-		out[i] = id
-	}
-	return out
-}
-
-// purgeBatch is how many jobs purge takes out in one step.
-const purgeBatch = 100
 
 // Purge deletes all jobs of a queue that are in the given states: Waiting, Delayed, Dead, Completed or
 // Cancelled. Without states it deletes the waiting and delayed jobs. Jobs that arrive after the purge has
@@ -135,7 +59,7 @@ func (c *Client) Purge(ctx context.Context, queue string, states ...State) iter.
 			}
 		}
 		if err == nil {
-			err = c.store.FinishTransfers(ctx, queue)
+			err = c.jobs.FinishTransfers(ctx, queue)
 		}
 		if err == nil {
 			start, err = c.store.Snapshot(ctx, queue)
@@ -190,18 +114,14 @@ func (c *Client) purgeByID(ctx context.Context, queue string, states []State, st
 
 // purge deletes the jobs of one span. It returns false if the iteration must stop.
 func (c *Client) purge(ctx context.Context, queue string, part store.Span, start store.Snapshot, p *Progress, yield func(Progress, error) bool) bool {
-	from, skip := part.From, "0"
-	for {
-		m := sender.Command{Script: store.PurgeScript, Args: []any{part.Place, from, part.To, skip, start.Millis, purgeBatch}}
-		outcome, err := c.sender.Do(ctx, queue, m)
-		if err == nil {
-			from, skip, err = p.purged(outcome)
-		}
-		if err != nil {
+	for step := (jobstore.PurgeStep{From: part.From}); ; {
+		var err error
+		if step, err = c.jobs.Purge(ctx, queue, part, start, step); err != nil {
 			yield(*p, store.Wrap("purge", queue, "", err))
 			return false
 		}
-		if from == "" {
+		p.Looked, p.Done, p.Skipped = p.Looked+step.Looked, p.Done+step.Removed, p.Skipped+step.Looked-step.Removed
+		if step.IsLast {
 			return p.Looked == 0 || yield(*p, nil)
 		}
 		if !yield(*p, nil) {
@@ -210,17 +130,8 @@ func (c *Client) purge(ctx context.Context, queue string, part store.Span, start
 	}
 }
 
-// purged adds the outcome of a step to p and returns the cursor for the next step. from is
-// empty after the last step.
-func (p *Progress) purged(outcome string) (from, skip string, err error) {
-	var removed, looked int64
-	var more string
-	if _, err := fmt.Sscan(outcome, &removed, &looked, &skip, &more, &from); err != nil {
-		return "", "", fmt.Errorf("script purge: outcome %q not understood", jobdata.Shorten(outcome, 80))
-	}
-	p.Looked, p.Done, p.Skipped = p.Looked+looked, p.Done+removed, p.Skipped+looked-removed
-	if more == "0" {
-		return "", "", nil
-	}
-	return from, skip, nil
+// changeOne does an action to a single job.
+func (c *Client) changeOne(ctx context.Context, queue, id string, change bulkstore.Change) (State, error) {
+	r := c.jobs.ChangeJobs(ctx, queue, []string{id}, change)[0]
+	return r.State, r.Err
 }

@@ -58,9 +58,8 @@ func (c *Client) OnEnqueue(hook EnqueueHook) {
 	}
 }
 
-// RunHooks calls the hooks that OnEnqueue has registered, and adds their metadata to r. It is for Kelpie's own
-// packages and may change with any release.
-func (c *Client) RunHooks(ctx context.Context, r *Request) {
+// runHooks calls the hooks that OnEnqueue has registered, and adds their metadata to r.
+func (c *Client) runHooks(ctx context.Context, r *Request) {
 	if hooks := c.hooks.Load(); hooks != nil {
 		for _, hook := range *hooks {
 			r.Meta = store.WithHookMeta(r.Meta, hook(ctx, *r))
@@ -70,6 +69,6 @@ func (c *Client) RunHooks(ctx context.Context, r *Request) {
 
 // prepare runs the enqueue hooks on a request, validates the request, and makes it ready to be sent.
 func (c *Client) prepare(ctx context.Context, r *Request) error {
-	c.RunHooks(ctx, r)
+	c.runHooks(ctx, r)
 	return r.prepare(c.opts.MaxPayload)
 }

@@ -3,10 +3,8 @@ package queue
 import (
 	"context"
 	"iter"
-	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/internal/store/callopts"
 )
 
 // OutputPart is a piece of the text that a job has written as its output. Client.Output yields the pieces in
@@ -57,9 +55,9 @@ func (c *Client) yieldOutput(ctx context.Context, id string, yield func(OutputPa
 		return err
 	}
 	queue := r.Queue
-	reach := c.call.Merge(callopts.ReportQueue(&queue)).Reach
+	jobs := c.jobs.WithReach(store.ReportQueue(&queue))
 	for at := (store.OutputQuery{}); ; {
-		out, err := c.awaitOutput(ctx, reach, queue, id, at)
+		out, err := jobs.AwaitOutput(ctx, queue, id, at)
 		if err != nil {
 			return err
 		}
@@ -77,50 +75,6 @@ func (c *Client) yieldOutput(ctx context.Context, id string, yield func(OutputPa
 			}
 			r.State = out.State // somebody may have retried it since
 			return store.Wrap("follow output", queue, id, r.failure())
-		}
-	}
-}
-
-// awaitOutput waits until the job has news for a reader at the position at. It follows a job that an operator
-// has moved to another queue. Other packages call it through Store.AwaitOutput.
-func (c *Client) awaitOutput(ctx context.Context, reach store.Reach, queue, id string, at store.OutputQuery) (out store.OutputText, _ error) {
-	err := c.followPatiently(ctx, reach, queue, id, func(queue string) (err error) {
-		out, err = c.awaitOutputHere(ctx, queue, id, at)
-		return err
-	})
-	return out, err
-}
-
-// awaitOutputHere is awaitOutput within one queue. It keeps waiting through an outage of Redis, until ctx ends.
-func (c *Client) awaitOutputHere(ctx context.Context, queue, id string, at store.OutputQuery) (store.OutputText, error) {
-	l := &listener{queue: queue, id: id, notified: make(chan struct{}, 1)}
-	for began, isListening := time.Now(), false; ; {
-		out, err := c.store.ReadOutput(ctx, queue, id, at)
-		if err == nil && out.IsNews(at) {
-			return out, nil
-		}
-		if err != nil {
-			mayRecover := ctx.Err() == nil && store.IsOutage(err)
-			if !mayRecover {
-				return out, err
-			}
-		}
-		// WatchOutput notices the end of a job only if it has seen the job active. So listen for the end too.
-		if err == nil && out.State != Active && !isListening {
-			if ends, err := c.listen(ctx, queue, id); err == nil {
-				defer c.ends.remove(ends)
-				l, isListening = ends, true
-				continue
-			}
-		}
-		endIsAnnounced := isListening && out.Header.Await
-		expectsNotification := out.State == Active || endIsAnnounced
-		pause := c.pollPause(began, err == nil && expectsNotification)
-		stop := c.store.WatchOutput(queue, id, out, l.notify)
-		err = c.sleep(ctx, l, pause)
-		stop()
-		if err != nil {
-			return out, err
 		}
 	}
 }

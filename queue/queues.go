@@ -2,13 +2,14 @@ package queue
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/nodestore"
-	"github.com/kelpiehq/kelpie/internal/store/sender"
+	"github.com/kelpiehq/kelpie/internal/store/queuestore"
 )
 
 // QueueNames returns the names of all queues, in alphabetical order.
@@ -31,7 +32,7 @@ func (c *Client) Queue(ctx context.Context, name string) (QueueInfo, error) {
 	if err := jobdata.CheckName("queue", name); err != nil {
 		return QueueInfo{}, err
 	}
-	if err := c.requireQueue(ctx, name); err != nil {
+	if err := c.store.RequireQueue(ctx, name); err != nil {
 		return QueueInfo{}, store.Wrap("describe", name, "", err)
 	}
 	return c.store.DescribeOne(ctx, name)
@@ -44,13 +45,13 @@ func (c *Client) Queue(ctx context.Context, name string) (QueueInfo, error) {
 // It returns ErrNoQueue if the queue does not exist. After ErrUnknown the change may or may not have been
 // applied, because Redis did not reply.
 func (c *Client) Pause(ctx context.Context, queue string) error {
-	return c.setPause(ctx, "pause", queue, "1", "")
+	return c.queues.SetPause(ctx, "pause", queue, "1", "")
 }
 
 // Resume lets nodes start the jobs of a paused queue again. The call is safe to repeat. It returns the same
 // errors as Pause.
 func (c *Client) Resume(ctx context.Context, queue string) error {
-	return c.setPause(ctx, "resume", queue, "0", "")
+	return c.queues.SetPause(ctx, "resume", queue, "0", "")
 }
 
 // MaxLimit is the largest value of Limits.Active, Limits.Capacity and Limits.DeadLimit.
@@ -66,23 +67,7 @@ func (c *Client) Limit(ctx context.Context, queue string, most int) error {
 	if most < 0 || most > MaxLimit {
 		return fmt.Errorf("limit %d: must be 0 to %d%w", most, MaxLimit, jobdata.BadInput)
 	}
-	return c.setPause(ctx, "limit", queue, "", fmt.Sprint(most))
-}
-
-func (c *Client) setPause(ctx context.Context, op, queue, paused, most string) error {
-	return c.change(ctx, op, queue, sender.Command{Script: store.PauseScript, Args: []any{paused, most, store.Actor(ctx)}})
-}
-
-// change sends a command that changes the settings of a queue, which must exist.
-func (c *Client) change(ctx context.Context, op, queue string, m sender.Command) error {
-	if err := jobdata.CheckName("queue", queue); err != nil {
-		return err
-	}
-	err := c.requireQueue(ctx, queue)
-	if err == nil {
-		_, err = c.sender.Do(ctx, queue, m)
-	}
-	return store.Wrap(op, queue, "", err)
+	return c.queues.SetPause(ctx, "limit", queue, "", fmt.Sprint(most))
 }
 
 // RemoveQueue deletes an empty queue, together with its pause, limits, groups and history. The queue's counters
@@ -99,7 +84,7 @@ func (c *Client) RemoveQueue(ctx context.Context, queue string) error {
 	if err := jobdata.CheckName("queue", queue); err != nil {
 		return err
 	}
-	err := c.requireQueue(ctx, queue)
+	err := c.store.RequireQueue(ctx, queue)
 	if err == nil {
 		err = c.requireUnserved(ctx, queue)
 	}
@@ -107,7 +92,10 @@ func (c *Client) RemoveQueue(ctx context.Context, queue string) error {
 		err = c.requireNoTransfer(ctx, queue)
 	}
 	if err == nil {
-		err = c.retire(ctx, queue)
+		err = c.queues.Retire(ctx, queue)
+	}
+	if errors.Is(err, queuestore.ErrNotEmpty) {
+		err = c.notEmptyError(ctx, queue)
 	}
 	return store.Wrap("remove queue", queue, "", err)
 }
@@ -130,36 +118,6 @@ func (c *Client) requireUnserved(ctx context.Context, queue string) error {
 	return err
 }
 
-// retire marks the queue as retired, unregisters it, and checks that the mark is still there.
-// A concurrent enqueue registers the queue and then clears the mark, possibly before the queue
-// is unregistered here.
-func (c *Client) retire(ctx context.Context, queue string) error {
-	outcome, err := c.sender.Do(ctx, queue, sender.Command{Script: store.RetireScript})
-	if err != nil {
-		return err
-	}
-	if outcome != "O" {
-		return c.notEmptyError(ctx, queue)
-	}
-	if err := c.store.Redis.SRem(ctx, c.store.Keys.Shared("queues"), queue).Err(); err != nil {
-		return err
-	}
-	retired, err := c.store.Redis.HExists(ctx, c.store.Keys.Of(queue, "meta"), "retired").Result()
-	if err != nil {
-		return err
-	}
-	if retired {
-		c.store.Redis.Unlink(ctx, c.store.Keys.List(queue, []string{"rates", "worked", "kindruns", "kinderrors"})...) // after an error they expire
-		// The sweeper stops reading its ends. If a running flow creates it again, scans find them.
-		c.store.Redis.SRem(ctx, c.store.Keys.Flow("", "queues"), queue)
-		return nil
-	}
-	if err := c.store.Register(ctx, queue); err != nil {
-		return err
-	}
-	return fmt.Errorf("%w: a job arrived meanwhile", ErrWrongState)
-}
-
 // notEmptyError returns an error that lists the jobs that are left in a queue.
 func (c *Client) notEmptyError(ctx context.Context, queue string) error {
 	q, err := c.Queue(ctx, queue)
@@ -178,17 +136,6 @@ func (c *Client) notEmptyError(ctx context.Context, queue string) error {
 		what[len(what)-1] += "; a chosen id, also that of a flow's job, counts until 10 minutes after the job's end, even after a purge"
 	}
 	return fmt.Errorf("%w: it holds %s", ErrWrongState, strings.Join(what, ", "))
-}
-
-// requireQueue returns ErrNoQueue if the queue was never used or was removed.
-func (c *Client) requireQueue(ctx context.Context, queue string) error {
-	known, err := store.RepeatRead(ctx, c.store, func() (bool, error) {
-		return c.store.Redis.SIsMember(ctx, c.store.Keys.Shared("queues"), queue).Result()
-	})
-	if err == nil && !known {
-		err = ErrNoQueue
-	}
-	return err
 }
 
 type (
@@ -215,11 +162,11 @@ type (
 	//	// PausedBy names the user who paused the queue, as the audit log does. It is "" if a Go program or an older
 	//	// release paused the queue.
 	//	PausedBy    string
-	//	RefusedAt   time.Time    // when the queue last rejected a job because it was full; zero if it never has
-	//	Grouped     bool         // the queue has jobs with a group key, settings for groups, or a rate limit
-	//	Rate        jobdata.Rate // the rate limit for all attempts in the queue
-	//	GroupActive int64        // the default for how many jobs of each group may run at once; 0 means no limit
-	//	GroupRate   jobdata.Rate // the default rate limit of each group
+	//	RefusedAt   time.Time // when the queue last rejected a job because it was full; zero if it never has
+	//	Grouped     bool      // the queue has jobs with a group key, settings for groups, or a rate limit
+	//	Rate        Rate      // the rate limit for all attempts in the queue
+	//	GroupActive int64     // the default for how many jobs of each group may run at once; 0 means no limit
+	//	GroupRate   Rate      // the default rate limit of each group
 	//	// Throttled is the number of waiting jobs that cannot start because of their group or a rate limit. The number
 	//	// can lag, because nodes count the jobs of 100 groups a second.
 	//	Throttled       int64
@@ -274,3 +221,13 @@ type (
 	//	Out int64 // jobs that completed, failed for good, were cancelled or expired
 	Flow = store.Flow
 )
+
+// requireNoTransfer returns ErrWrongState if jobs are being moved to a queue. Such a queue must not be removed,
+// because that would delete the receipts that keep these jobs from being stored twice.
+func (c *Client) requireNoTransfer(ctx context.Context, queue string) error {
+	found, err := c.store.TransfersTo(ctx, queue)
+	if len(found) > 0 {
+		return fmt.Errorf("%w: jobs of queue %s are on their way to it", ErrWrongState, found[0].Source)
+	}
+	return err
+}

@@ -87,7 +87,7 @@ func TestAUniqueJobTakesItsKeyAlong(t *testing.T) {
 		id := s.add(JobOptions{Unique: "booking"})
 		s.beginMove(1, id)
 		rival := testkit.Must(s.c.Enqueue(s.ctx, Request{Kind: "new", JobOptions: JobOptions{Queue: otherQueue, Unique: "booking"}}))
-		s.ok(s.c.store.FinishTransfers(s.ctx, q))
+		s.ok(s.c.jobs.FinishTransfers(s.ctx, q))
 		if s.waiting() != id || holder(q, "k") != id || holder(otherQueue, "new") != rival {
 			t.Error("a job whose key was taken during its move has not come back with its key")
 		}
@@ -204,11 +204,11 @@ func TestAJobDoesNotArriveAgainAfterItsReceiptWasDropped(t *testing.T) {
 		transfer := s.beginMove(1, id)
 		late, _, err := s.c.store.ArriveArgs(s.ctx, transfer)
 		s.ok(err)
-		run := s.c.newEditor(s.ctx, q, Edit{Queue: otherQueue})
-		run.room = shortMemory / 2
-		testkit.Must(run.deliver(s.ctx, transfer))
+		run := s.c.jobs.NewEditor(s.ctx, q, Edit{Queue: otherQueue}.change())
+		*field[int64](run, "room") = 1 << 20 // so little that the receipts are deleted at once
+		testkit.Must(run.FinishEarlier(s.ctx))
 		testkit.Must(s.c.Cancel(s.ctx, otherQueue, id))
-		testkit.Must(run.do(s.ctx, otherQueue, sender.Command{Script: store.ArriveScript, Args: late}))
+		testkit.Must(s.c.sender.Do(s.ctx, otherQueue, sender.Command{Script: store.ArriveScript, Args: late}))
 		if receipts := s.rdb.ZCard(s.ctx, s.c.store.Key(otherQueue, "relayed")).Val(); receipts > 0 || s.waitingIn(otherQueue) != "" {
 			t.Errorf("%d receipts are left, and %q waits", receipts, s.waitingIn(otherQueue))
 		}

@@ -12,7 +12,7 @@ import (
 
 func (s *space) rescheduleAll(state State, f Filter, due bulkstore.DueTime) Progress {
 	s.t.Helper()
-	return s.finalProgress(s.c.EditAll(s.ctx, q, state, f.Within(bulkstore.Scope{Due: &due}), Edit{}))
+	return s.finalProgress(s.c.EditAll(s.ctx, q, state, private.Within(f, bulkstore.Scope{Due: &due}), Edit{}))
 }
 
 func TestOnlyRetriesRunNow(t *testing.T) {

@@ -6,7 +6,6 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
-	"github.com/kelpiehq/kelpie/internal/store"
 )
 
 // ErrMove tells a long job to yield: to end its run early and resume from its saved values, on any worker. Save
@@ -30,8 +29,8 @@ var ErrMove = jobrun.ErrMove
 type Saved = jobdata.Saved
 
 // Once calls f and saves the result with the job, under a name. In a later attempt of the job, Once returns the
-// saved result and does not call f, so that a retry skips work that is already done. Pass the handler's *Job,
-// *Claim or *Info as job. An attempt can use each name only once. If Once returns an error, return that error
+// saved result and does not call f, so that a retry skips work that is already done. Pass the handler's *Job
+// or *Info as job. An attempt can use each name only once. If Once returns an error, return that error
 // from the handler, as with Save.
 //
 // f must still be idempotent, because it runs again if the node crashes after f has returned and before the
@@ -63,21 +62,5 @@ func (c *Client) Signal(ctx context.Context, queue, id, name string, v any) erro
 	if err := cmp.Or(jobdata.CheckName("queue", queue), jobdata.CheckID(id)); err != nil {
 		return err
 	}
-	return c.store.Follow(ctx, c.call.Reach, queue, id, func(queue string) error { return c.store.Signal(ctx, queue, id, name, v) })
-}
-
-// readSaved sets r.Saved and r.WaitsFor for an unfinished or dead job.
-func (c *Client) readSaved(ctx context.Context, r *Record) error {
-	if r.State == Completed || r.State == Cancelled {
-		return nil
-	}
-	text, err := c.store.Redis.HGet(ctx, c.store.Keys.Of(r.Queue, "saved"), r.ID).Result()
-	r.Saved = jobdata.ParseSaved(text)
-	if r.State == Delayed {
-		r.WaitsFor = jobdata.WaitUntil(r.Saved, r.DueAt)
-	}
-	if store.IsNil(err) {
-		return nil
-	}
-	return store.Wrap("read", r.Queue, r.ID, err)
+	return c.jobs.Follow(ctx, queue, id, func(queue string) error { return c.store.Signal(ctx, queue, id, name, v) })
 }

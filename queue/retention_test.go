@@ -113,7 +113,7 @@ func TestRowsOfAnOutboxGetTheRetentionOfTheirQueue(t *testing.T) {
 		s.ok(errors.Join(s.c.CreateQueue(s.ctx, q), s.c.SetRetention(s.ctx, q, week)))
 		const id = "0194a0c0-0000-7000-8000-000000000001"
 		rows := []store.OutboxRow{{UUID: id}}
-		s.ok(s.c.EnqueueRows(s.ctx, []Request{{Kind: "k", Payload: []byte("row"), JobOptions: JobOptions{Queue: q}}}, rows, s.now.UnixMilli()))
+		s.ok(private.EnqueueRows(s.ctx, s.c, []Request{{Kind: "k", Payload: []byte("row"), JobOptions: JobOptions{Queue: q}}}, rows, s.now.UnixMilli()))
 		s.wantKept(s.session("n-1"), id, week)
 	})
 }

@@ -42,12 +42,12 @@ func TestARetrySpreadsTheDueTimesEvenly(t *testing.T) {
 func TestAShortSpreadKeepsTheOrderOfAGroup(t *testing.T) {
 	onRedis(t, func(t *testing.T, s *space) {
 		n := s.session("n-1")
-		for i := range RetryBatch + 5 {
+		for i := range retryBatch + 5 {
 			s.add(JobOptions{ID: fmt.Sprint(999 - i), Group: "g", Order: OrderSkipDead})
 		}
 		dead := s.failAll(n)
 		s.retryWith(RetryOptions{Over: time.Millisecond}, dead...)
-		if got := s.members("delayed"); len(got) != RetryBatch+5 || !slices.Equal(got, dead) {
+		if got := s.members("delayed"); len(got) != retryBatch+5 || !slices.Equal(got, dead) {
 			t.Errorf("due in the order %v, want %v", got, dead)
 		}
 	})

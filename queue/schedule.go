@@ -125,13 +125,13 @@ func (s Schedule) Next(after time.Time, n int) ([]time.Time, error) {
 // Check validates the schedule without contacting Redis. It returns nil, or an error that wraps ErrBadInput and
 // names the first invalid field.
 func (s Schedule) Check() error {
-	_, err := s.Definition()
+	_, err := s.definition()
 	return err
 }
 
-// Definition checks the schedule and returns the form that Redis stores. It is for Kelpie's own
+// definition checks the schedule and returns the form that Redis stores. It is for Kelpie's own
 // packages and may change with any release.
-func (s Schedule) Definition() (schedulestore.ScheduleDefinition, error) {
+func (s Schedule) definition() (schedulestore.ScheduleDefinition, error) {
 	if err := jobdata.CheckName("schedule", s.Name); err != nil {
 		return schedulestore.ScheduleDefinition{}, err
 	}

@@ -10,7 +10,7 @@ func TestTheKindOfAScheduleIsNotTakenForAnOption(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		for _, expect := range []time.Duration{0, time.Hour} {
 			schedule := Schedule{Name: "s", Cron: "@daily", Expect: expect, Job: Request{Kind: "Export", JobOptions: JobOptions{Queue: q}}}
-			d, err := schedule.Definition()
+			d, err := schedule.definition()
 			s.ok(err)
 			if d.HasExpect() != (expect != 0) {
 				t.Errorf("expect %v: HasExpect is %v", expect, d.HasExpect())

@@ -43,13 +43,6 @@ func (f *Filter) pageSize() int {
 	return page
 }
 
-// Fits reports whether a job matches the filter. It ignores the fields IDs and Limit. A Record from a listing
-// does not contain the payload, so it never matches a filter that sets Payload. Use Client.Search to filter a
-// listing by payload.
-func (f *Filter) Fits(r *Record) bool {
-	return jobdata.ContainsText(string(r.Payload), f.Payload) && f.fitsSearched(&match{record: *r})
-}
-
 // hasPairs reports whether m has each pair of want.
 func hasPairs(m, want Meta) bool { return want.IsZero() || jobdata.MergeMeta(m, want) == m }
 
@@ -75,8 +68,8 @@ func (c *Client) search(ctx context.Context, queue string, f *Filter, pages iter
 				time.Sleep(pause) // leaves Redis to others for as long as the last step took
 				began := time.Now()
 				read, hits, err := c.store.Search(ctx, queue, f.Payload, f.Meta, idsOf(rest[:min(len(rest), size)]))
-				if err == nil && c.call.OnSearched != nil {
-					c.call.OnSearched(read)
+				if err == nil && f.onSearched != nil {
+					f.onSearched(read)
 				}
 				pause = min(time.Since(began), maxSearchPause)
 				if err = cmp.Or(err, ctx.Err()); err != nil {

@@ -15,11 +15,9 @@ const otherQueue = "other"
 // beginMove takes the first steps of a move of some jobs, as a command does that is then killed.
 func (s *space) beginMove(steps int, ids ...string) store.Transfer {
 	s.t.Helper()
-	run := s.c.newEditor(s.ctx, q, Edit{Queue: otherQueue, Kind: "new"})
-	s.ok(run.findRoom(s.ctx))
-	jobs, err := run.derive(s.ctx, ids)
-	s.ok(err)
-	_, err = run.do(s.ctx, q, run.command("", "token", jobs))
+	run := s.c.jobs.NewEditor(s.ctx, q, Edit{Queue: otherQueue, Kind: "new"}.change())
+	s.ok(run.FindRoom(s.ctx))
+	_, err := run.Park(s.ctx, "", "token", ids)
 	s.ok(err)
 	all, err := s.c.store.Transfers(s.ctx, q)
 	s.ok(err)
@@ -27,7 +25,7 @@ func (s *space) beginMove(steps int, ids ...string) store.Transfer {
 		args, _, err := s.c.store.ArriveArgs(s.ctx, all[0])
 		s.ok(err)
 		s.ok(s.c.store.AddQueues(s.ctx, otherQueue))
-		_, err = run.do(s.ctx, otherQueue, sender.Command{Script: store.ArriveScript, Args: args})
+		_, err = s.c.sender.Do(s.ctx, otherQueue, sender.Command{Script: store.ArriveScript, Args: args})
 		s.ok(err)
 	}
 	return all[0]

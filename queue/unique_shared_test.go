@@ -75,7 +75,7 @@ func TestAJobWithAnIdempotencyKeyDoesNotTakeTheIDOfAnExpiredOne(t *testing.T) {
 		s.add(JobOptions{Unique: "K", Expires: time.Second})
 		s.pass(2 * time.Second)
 		r := keyed("K")
-		r.SetKeyed(&jobdata.Keyed{ID: "k-1", Digest: "d"})
+		private.SetKeyed(&r, &jobdata.Keyed{ID: "k-1", Digest: "d"})
 		if id, err := s.c.Enqueue(s.ctx, r); id != "k-1" || err != nil {
 			t.Errorf("stored as %s, %v", id, err)
 		}

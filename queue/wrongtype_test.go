@@ -70,11 +70,11 @@ func (s *space) calls(epoch int64, lock string, got []*jobrun.Claim) map[string]
 			return store.Wrap("depart", q, "", err)
 		},
 		"cancel": func() error {
-			_, err := s.c.cancel(s.ctx, q, "", []string{"waits2", got[4].ID})
+			_, err := s.c.jobs.Cancel(s.ctx, q, "", []string{"waits2", got[4].ID})
 			return store.Wrap("cancel", q, "", err)
 		},
 		"remove": func() error {
-			_, err := s.c.remove(s.ctx, q, "", true, []string{"dead", got[4].ID})
+			_, err := s.c.jobs.Remove(s.ctx, q, "", true, []string{"dead", got[4].ID})
 			return store.Wrap("remove", q, "", err)
 		},
 		"purge": func() error {
@@ -82,7 +82,7 @@ func (s *space) calls(epoch int64, lock string, got []*jobrun.Claim) map[string]
 			_, err := s.c.sender.Do(s.ctx, q, m)
 			return store.Wrap("purge", q, "", err)
 		},
-		"pause":     func() error { return s.c.setPause(s.ctx, "pause", q, "1", "7") },
+		"pause":     func() error { return s.c.queues.SetPause(s.ctx, "pause", q, "1", "7") },
 		"configure": func() error { return s.c.Groups(q).Pause(s.ctx, "a") },
 		"retire": func() error {
 			_, err := s.c.sender.Do(s.ctx, q, sender.Command{Script: store.RetireScript})
@@ -225,7 +225,7 @@ func (s *space) callsWithAllKeys() map[string]func() error {
 	return map[string]func() error{
 		"enqueue": func() error {
 			requests := []Request{{Kind: "k", JobOptions: JobOptions{Queue: q, Unique: "new"}}}
-			return s.c.EnqueueRows(s.ctx, requests, []store.OutboxRow{{UUID: "row"}}, s.now.UnixMilli())
+			return private.EnqueueRows(s.ctx, s.c, requests, []store.OutboxRow{{UUID: "row"}}, s.now.UnixMilli())
 		},
 		"exchange": func() error {
 			_, err := n.Fetch(s.ctx, q, jobrun.Fetch{Want: 1, Settle: []*jobrun.Result{result, ofFlow}})

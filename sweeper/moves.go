@@ -3,6 +3,8 @@ package sweeper
 import (
 	"context"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 )
 
 // An operator can move jobs to another queue. The move takes several calls to Redis, and the jobs are parked in
@@ -23,7 +25,7 @@ func (a *auditor) finishMoves(ctx context.Context, q string) {
 	}
 	a.s.waiters.Go(func() {
 		defer moving.Store(false)
-		finished, err := a.s.store.FinishAbandoned(ctx, q, abandonedAfter)
+		finished, err := queuecontrol.Private.Jobs(a.s.o.Space).FinishAbandoned(ctx, q, abandonedAfter)
 		a.s.recordIn(ctx, "finish a move", q, err)
 		if err != nil {
 			return

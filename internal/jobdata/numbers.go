@@ -2,6 +2,7 @@ package jobdata
 
 import (
 	"errors"
+	"fmt"
 	"strconv"
 	"strings"
 	"time"
@@ -68,4 +69,30 @@ func FormatDuration(d time.Duration) string {
 		return strings.TrimSuffix(d.String(), "0s")
 	}
 	return d.String()
+}
+
+// MaxDue is the latest time at which a job can be due: the end of the year 9999.
+var MaxDue = time.Date(9999, 12, 31, 23, 59, 59, 999_000_000, time.UTC)
+
+// CheckDue returns ErrBadInput unless a job can be due after delay, or at the time at. At most one may be set.
+func CheckDue(delay time.Duration, at time.Time) error {
+	switch {
+	case delay != 0 && !at.IsZero():
+		return fmt.Errorf("delay %v and at %v: give one of them%w", delay, at, BadInput)
+	case delay > MaxDelay:
+		return fmt.Errorf("delay %v: must be at most 100 years%w", delay, BadInput)
+	case !at.IsZero() && at.Before(time.UnixMilli(0)):
+		return fmt.Errorf("at %v: must not be before 1970%w", at.UTC().Format(time.RFC3339), BadInput)
+	case at.After(MaxDue):
+		return fmt.Errorf("at %v: must not be after %v%w", at, MaxDue.Format(time.RFC3339), BadInput)
+	}
+	return nil
+}
+
+// CheckPriority returns ErrBadInput unless p is nil or points to a value from 0 to 9.
+func CheckPriority(p *int) error {
+	if p == nil || (*p >= 0 && *p <= 9) {
+		return nil
+	}
+	return fmt.Errorf("priority %d: must be 0 to 9%w", *p, BadInput)
 }

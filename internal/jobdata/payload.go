@@ -35,3 +35,11 @@ func unmarshalIntact(text []byte, v any) error {
 	}
 	return nil
 }
+
+// CheckPayload returns ErrTooLarge, which is also an ErrBadInput, if a payload has more than limit bytes.
+func CheckPayload(payload []byte, limit int) error {
+	if len(payload) > limit {
+		return fmt.Errorf("payload of %d bytes: %w of %d bytes%w", len(payload), ErrTooLarge, limit, BadInput)
+	}
+	return nil
+}

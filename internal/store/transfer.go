@@ -45,7 +45,7 @@ type Transfer struct {
 	Jobs           []TransferJob
 	fence          string // the source's last fence (attempt number), so that fences keep rising in the target
 
-	// KeepAfterEnd is callopts.Options.KeepAfterEnd. It is not stored: the caller who finishes the transfer sets it.
+	// KeepAfterEnd is the field of bulkstore.Change. It is not stored: the caller who finishes the transfer sets it.
 	KeepAfterEnd bool
 }
 
@@ -156,47 +156,7 @@ func (c *Store) AllTransfers(ctx context.Context) ([]Transfer, error) {
 	if err != nil {
 		return nil, err
 	}
-	return c.transfersOf(ctx, queues)
-}
-
-// FinishTransfers finishes the transfers out of a queue and into it. Call it before an action on all jobs of
-// the queue, because the action would miss the jobs that are parked between two queues.
-func (c *Store) FinishTransfers(ctx context.Context, queue string) error {
-	_, sources, err := c.links(ctx, queue)
-	if err != nil {
-		return err
-	}
-	return c.finish(ctx, append(sources, queue), func(t Transfer) bool { return t.Source == queue || t.Target == queue })
-}
-
-// FinishAbandoned finishes the transfers out of a queue that began at least age ago, and returns them. The
-// sweeper calls it, because the jobs would stay parked if the program that began the transfer has crashed. A
-// start that lies as far in the future counts too, as after Redis's clock was set back.
-func (c *Store) FinishAbandoned(ctx context.Context, queue string, age time.Duration) (finished []Transfer, _ error) {
-	now, err := c.NowOf(ctx, queue)
-	if err != nil {
-		return nil, err
-	}
-	err = c.finish(ctx, []string{queue}, func(t Transfer) bool {
-		isOld := now.Sub(t.Began).Abs() >= age
-		if isOld {
-			finished = append(finished, t)
-		}
-		return isOld
-	})
-	return finished, err
-}
-
-// finish runs steps 2 to 4 for each transfer out of the queues sources that wanted selects. It stops at the
-// first error.
-func (c *Store) finish(ctx context.Context, sources []string, wanted func(Transfer) bool) error {
-	all, err := c.transfersOf(ctx, sources)
-	for _, t := range all {
-		if err == nil && wanted(t) {
-			_, err = c.Deliver(ctx, t)
-		}
-	}
-	return err
+	return c.TransfersOf(ctx, queues)
 }
 
 // DropReceipts deletes the receipts of a finished transfer at once. It replaces step 4 when Redis is short of
@@ -210,10 +170,10 @@ func (c *Store) DropReceipts(ctx context.Context, queue string, receipts []strin
 	return Wrap("drop receipts", queue, "", err)
 }
 
-// transfersOf returns the unfinished transfers out of the given queues. Transfers are rare, so it first checks
+// TransfersOf returns the unfinished transfers out of the given queues. Transfers are rare, so it first checks
 // in one pipeline which queues have the mark "transfers", and reads only these queues. A queue whose master is
 // unreachable is skipped.
-func (c *Store) transfersOf(ctx context.Context, queues []string) (found []Transfer, _ error) {
+func (c *Store) TransfersOf(ctx context.Context, queues []string) (found []Transfer, _ error) {
 	if len(queues) == 0 {
 		return nil, nil
 	}

@@ -40,6 +40,16 @@ import (
 //	Failed   func(route string, err error) // receives the cause of each 5xx answer
 //	Checked  func(*access.Caller, error)   // receives the result of each check of a token
 //	BasePath string                        // the prefix of all links; the paths of requests arrive without it
+//
+// It has:
+//
+//	Guard    *access.Guard
+//	Client   func() (*queue.Client, error)
+//	Monitor  func() (*overview.Monitor, error)
+//	Stopping context.Context               // ends when the server begins to stop
+//	Failed   func(route string, err error) // receives the cause of each 5xx answer
+//	Checked  func(*access.Caller, error)   // receives the result of each check of a token
+//	BasePath string                        // the prefix of all links; the paths of requests arrive without it
 type Source = web.Source
 
 // route is a page or an action.

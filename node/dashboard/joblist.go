@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
@@ -91,7 +92,7 @@ func (f selection) list(ctx context.Context, c *queue.Client, s *overview.Snapsh
 			case f.merges(state):
 				found, at.after, err = f.newestEnded(ctx, c, state, names[:read], at.after)
 			default:
-				found, at.after, err = c.JobPage(ctx, at.queue, f.Within(bulkstore.Scope{NewestFirst: hasEnded(state)}), at.after, state)
+				found, at.after, err = c.JobPage(ctx, at.queue, queuecontrol.Private.Within(f.Filter, bulkstore.Scope{NewestFirst: hasEnded(state)}), at.after, state)
 			}
 			if err != nil && !errors.Is(err, queue.ErrNoQueue) {
 				return l, err

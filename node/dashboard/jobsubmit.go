@@ -9,10 +9,11 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
-	"github.com/kelpiehq/kelpie/internal/store/callopts"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -103,7 +104,7 @@ func (f *jobForm) save(ctx context.Context, r *request, e queue.Edit, retries bo
 	edits := e.Payload != nil || e.Kind != "" || e.Priority != nil || e.Queue != ""
 	if edits {
 		operator := r.operator()
-		operator.Client = operator.Client.WithCallOptions(callopts.ReportQueue(&f.Home))
+		operator.Client = queuecontrol.Private.WithReach(operator.Client, store.ReportQueue(&f.Home))
 		if _, err := operator.EditJob(ctx, f.Home, f.ID, e, f.Version); err != nil {
 			return err
 		}
@@ -155,7 +156,7 @@ func (f *jobForm) copy(ctx context.Context, r *request, e queue.Edit) error {
 func (f *jobForm) enqueue(ctx context.Context, r *request, e queue.Edit) (err error) {
 	job := queue.Request{Kind: e.Kind, Payload: e.Payload, JobOptions: queue.JobOptions{Queue: e.Queue, Priority: e.Priority, Retention: testRetention}}
 	key := r.idempotencyKey(f.content())
-	job.SetKeyed(key)
+	queuecontrol.Private.SetKeyed(&job, key)
 	job.ID, err = r.operator().EnqueueJob(ctx, job)
 	return r.finishEnqueue(job, key, err)
 }

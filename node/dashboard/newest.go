@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"slices"
 
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -31,7 +32,7 @@ func (f selection) newestEnded(ctx context.Context, c *queue.Client, state queue
 	var lists []*endedJobs
 	for _, name := range names {
 		l, err := new(endedJobs), error(nil)
-		oneMore := queue.Filter{Limit: f.Limit + 1}.Within(bulkstore.Scope{NewestFirst: true, Cursors: &l.cursors})
+		oneMore := queuecontrol.Private.Within(queue.Filter{Limit: f.Limit + 1}, bulkstore.Scope{NewestFirst: true, Cursors: &l.cursors})
 		if l.jobs, _, err = c.JobPage(ctx, name, oneMore, cursors.Get(name), state); err != nil && !errors.Is(err, queue.ErrNoQueue) {
 			return nil, "", err
 		}

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
@@ -26,7 +27,7 @@ func (s *site) addRunIn(queueName, name, text string, result error) (id string) 
 	ctx, session := s.t.Context(), must(jobrun.NewSession(store.Of(s.jobs), "db1-"+name))
 	job := queue.Request{Kind: "script", JobOptions: queue.JobOptions{Queue: queueName, MaxAttempts: 1}}
 	check(s.t, s.jobs.SetSchedule(ctx, queue.Schedule{Name: name, Cron: "@yearly", Overlap: queue.OverlapSkip, Expect: queue.ExpectAuto, Job: job}))
-	id = must(store.Of(s.jobs).RunSchedule(ctx, name, lastNight, nil))
+	id = must(queuecontrol.Private.RunSchedule(ctx, s.jobs, name, lastNight, nil))
 	c := must(session.Fetch(ctx, queueName, jobrun.Fetch{Want: 1})).Claims[0]
 	write := func(_ context.Context, c *jobrun.Claim) error { fmt.Fprint(c.Output(), text); return result }
 	c.Run(ctx, write, func(err error) {

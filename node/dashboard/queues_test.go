@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -147,7 +148,7 @@ func TestActionsOnASchedule(t *testing.T) {
 func TestASyncedScheduleShowsItsApp(t *testing.T) {
 	t.Parallel()
 	c := newSite(t).start("n1")
-	d := must(queue.Schedule{Name: "digest", Cron: "@yearly", Job: queue.Request{Kind: "echo"}}.Definition())
+	d := must(queuecontrol.Private.Definition(queue.Schedule{Name: "digest", Cron: "@yearly", Job: queue.Request{Kind: "echo"}}))
 	must(scheduler.Sync{App: "shop", Revision: "42", Schedules: []schedulestore.ScheduleDefinition{d}}.Apply(t.Context(), store.Of(c.jobs)))
 	c.until("/schedules/digest", `<dt>App</dt><dd>shop <span class="soft">42<`)
 	c.post("/schedules/digest/remove").want(200, "The next sync of app shop brings it back")

@@ -11,11 +11,11 @@ import (
 	"unicode"
 
 	"github.com/kelpiehq/kelpie/internal/basics/access"
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/internal/store/callopts"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -66,7 +66,7 @@ func (r *request) run(rt route) (err error) {
 	if r.client, err = r.source.Client(); err != nil {
 		return err
 	}
-	r.client = r.client.WithCallOptions(callopts.Options{Reach: store.Reach{MayUse: r.caller.MayUse}})
+	r.client = queuecontrol.Private.WithReach(r.client, store.Reach{MayUse: r.caller.MayUse})
 	if r.monitor, err = r.source.Monitor(); err != nil {
 		return err
 	}

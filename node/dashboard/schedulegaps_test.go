@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
@@ -45,7 +46,7 @@ func TestMissedTicksAndTheNewestFailureShow(t *testing.T) {
 		must(schedules.Fire(ctx, "backup", 1, []schedulestore.Tick{tick}))
 		finish(errors.New("disk full"))
 	}
-	must(store.Of(s.jobs).RunSchedule(ctx, "backup", before, nil))
+	must(queuecontrol.Private.RunSchedule(ctx, s.jobs, "backup", before, nil))
 	finish(nil)
 
 	c := s.start("n1")

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/basics/jsonshape"
 	"github.com/kelpiehq/kelpie/internal/basics/plaintext"
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
 	"github.com/kelpiehq/kelpie/queue"
@@ -94,7 +95,7 @@ const typeKey = "kelpie.type"
 // putTypeMark copies the type mark of a request into its metadata, unless the metadata would then exceed its
 // limits.
 func putTypeMark(r *queue.Request) {
-	if mark := *r.TypeMark(); mark != "" {
+	if mark := *queuecontrol.Private.TypeMark(r); mark != "" {
 		if meta := r.Meta.With(typeKey, string(mark)); jobdata.CheckMeta(meta) == nil {
 			r.Meta = meta
 		}
@@ -106,6 +107,6 @@ func takeTypeMark(r *queue.Request) {
 	if mark := jsonshape.Mark(r.Meta.Get(typeKey)); mark.IsValid() {
 		pairs := r.Meta.Map()
 		delete(pairs, typeKey)
-		*r.TypeMark(), r.Meta = mark, jobdata.MetaOf(pairs)
+		*queuecontrol.Private.TypeMark(r), r.Meta = mark, jobdata.MetaOf(pairs)
 	}
 }

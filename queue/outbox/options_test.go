@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/basics/jsonshape"
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
@@ -45,13 +46,13 @@ func TestEachJobOptionSurvivesARow(t *testing.T) {
 func TestTheMarkOfAPayloadsTypeSurvivesARow(t *testing.T) {
 	type invoice struct{ Customer string }
 	want := queue.Request{Kind: "k", JobOptions: queue.JobOptions{Meta: queue.Meta{}.With("tenant", "a")}}
-	*want.TypeMark() = jsonshape.Of[invoice]().Mark
+	*queuecontrol.Private.TypeMark(&want) = jsonshape.Of[invoice]().Mark
 	s, err := Table{Dialect: SQLite}.Insert(want)
 	if err != nil {
 		t.Fatal(err)
 	}
 	stored := row{outcome: store.OutboxRow{UUID: "a"}, request: queue.Request{Kind: "k", JobOptions: queue.JobOptions{Queue: "q"}}, options: []byte(s.Args[4].(string))}
-	if err := stored.parse(); err != nil || *stored.request.TypeMark() != *want.TypeMark() || stored.request.Meta != want.Meta {
+	if err := stored.parse(); err != nil || *queuecontrol.Private.TypeMark(&stored.request) != *queuecontrol.Private.TypeMark(&want) || stored.request.Meta != want.Meta {
 		t.Errorf("%s is read as %+v, %v", s.Args[4], stored.request, err)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
@@ -214,7 +215,7 @@ func (r *Relay) send(ctx context.Context, name string, s *send, readAt int64) {
 		_, s.err = store.Of(r.client).NowOf(ctx, name)
 		return
 	}
-	s.err = r.client.EnqueueRows(ctx, s.requests, s.outcomes, readAt)
+	s.err = queuecontrol.Private.EnqueueRows(ctx, r.client, s.requests, s.outcomes, readAt)
 }
 
 // finishSends waits for the sends, and deletes the rows that Redis has confirmed.

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
@@ -238,7 +239,7 @@ func lookAtDeadRuns(b browser) {
 		job := queue.Request{Kind: "backup", JobOptions: queue.JobOptions{Queue: name, MaxAttempts: 1}}
 		check(b.t, b.jobs.SetSchedule(ctx, queue.Schedule{Name: schedule, Cron: fmt.Sprintf("0 %d * * *", last.Hour()), Job: job}))
 		run := func(daysAgo int, err error) string {
-			id := must(b.store.RunSchedule(ctx, schedule, last.AddDate(0, 0, -daysAgo), nil))
+			id := must(queuecontrol.Private.RunSchedule(ctx, b.jobs, schedule, last.AddDate(0, 0, -daysAgo), nil))
 			b.runNext(name, func(context.Context, *jobrun.Claim) error { return err })
 			return "/queues/" + name + "/jobs/" + id
 		}

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -19,7 +20,7 @@ func (s *shop) addRuns(t *testing.T, name string, expect time.Duration, handlers
 	job := queue.Request{Kind: "script", JobOptions: queue.JobOptions{Queue: "night", MaxAttempts: 1}}
 	check(t, s.jobs.SetSchedule(ctx, queue.Schedule{Name: name, Cron: fmt.Sprintf("0 %d * * *", last.Hour()), Overlap: queue.OverlapSkip, Expect: expect, Job: job}))
 	for i, h := range handlers {
-		must(s.store.RunSchedule(ctx, name, last.AddDate(0, 0, i+1-len(handlers)), nil))
+		must(queuecontrol.Private.RunSchedule(ctx, s.jobs, name, last.AddDate(0, 0, i+1-len(handlers)), nil))
 		c := must(session.Fetch(ctx, "night", jobrun.Fetch{Want: 1})).Claims[0]
 		c.Run(ctx, h, func(err error) {
 			must(session.Fetch(ctx, "night", jobrun.Fetch{Settle: []*jobrun.Result{c.Settle("db1", err)}}))
@@ -50,7 +51,7 @@ func (s *shop) addLine(t *testing.T, kind string, hour int, sick string, hosts .
 			if host == sick && day == 0 {
 				err = errors.New("exit 1: dumping shop\npg_dump: error: could not connect to the database")
 			}
-			must(s.store.RunSchedule(ctx, name, last.AddDate(0, 0, day), nil))
+			must(queuecontrol.Private.RunSchedule(ctx, s.jobs, name, last.AddDate(0, 0, day), nil))
 			c := must(session.Fetch(ctx, job.Queue, jobrun.Fetch{Want: 1})).Claims[0]
 			must(session.Fetch(ctx, job.Queue, jobrun.Fetch{Settle: []*jobrun.Result{c.Settle(host, err)}}))
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
 
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 	"github.com/kelpiehq/kelpie/node"
@@ -24,7 +25,7 @@ func (b browser) missDays(name string, days int, overlap queue.OverlapPolicy) (l
 	job := queue.Request{Kind: "mail.send", JobOptions: queue.JobOptions{Queue: "mail"}}
 	s := queue.Schedule{Name: name, Cron: fmt.Sprintf("0 %d * * *", last.Hour()), Missed: queue.MissedSkip, Overlap: overlap, Job: job}
 	check(b.t, schedulestore.Of(b.store).ChangeSchedule(b.t.Context(), name, func(r *schedulestore.ScheduleRecord, _ int64) error {
-		r.Define(must(s.Definition()), "", "", last.AddDate(0, 0, -days).UnixMilli())
+		r.Define(must(queuecontrol.Private.Definition(s)), "", "", last.AddDate(0, 0, -days).UnixMilli())
 		return nil
 	}))
 	return last
@@ -179,7 +180,7 @@ func showTimesInOneZone(b browser) {
 		check(b.t, b.jobs.SetSchedule(ctx, queue.Schedule{Name: name, Cron: "0 0 29 2 *", Zone: zone, Job: job}))
 		tick := time.Date(2024, 2, 29, 0, 0, 0, 0, must(time.LoadLocation(zone)))
 		for range 2 {
-			must(b.store.RunSchedule(ctx, name, tick, nil))
+			must(queuecontrol.Private.RunSchedule(ctx, b.jobs, name, tick, nil))
 			c := must(session.Fetch(ctx, "night", jobrun.Fetch{Want: 1})).Claims[0]
 			must(session.Fetch(ctx, "night", jobrun.Fetch{Settle: []*jobrun.Result{c.Settle("db1", errors.New("disk full"))}}))
 		}

@@ -18,7 +18,7 @@ var bugs = []struct {
 }{
 	{"a cancelled flow keeps its dead jobs", "its flow is cancelled|of a cancelled flow blocks", []testkit.Edit{
 		{File: flowlook, Old: "place == dead and (cancelling or match(flags, 's'))", New: "place == dead and match(flags, 's')"},
-		{File: "queue/retry.go", Old: "HandOver(ctx, r.queue, ids, ", New: "HandOver(ctx, r.queue, nil, "}}},
+		{File: "internal/store/jobstore/retry.go", Old: "HandOver(ctx, r.queue, ids, ", New: "HandOver(ctx, r.queue, nil, "}}},
 	{"a retry of a flow deletes its dead head", `overtakes job \d+ \(flow\S+, , `, []testkit.Edit{
 		{File: flowlook, Old: "if place == dead and string.find(options(body), OPT_STRICT, 1, true) then", New: "if false then"},
 		{File: "internal/store/lua/lanes.lua", Old: "if is_flow_head(g.name, g.head) then", New: "if false then"}}},

@@ -20,7 +20,7 @@ var places = map[string]map[string][][2]string{
 		"ONE":      {{"internal/store/lua/exchange/claim.lua", "activate(tokens, queue.running)"}},
 		"ORDER":    {{"sweeper/deaths.go", "holders := a.holders(ctx, queues)"}},
 		"REPOCH":   {{"sweeper/term.go", "t.newEpoch(ctx, fenced.Seen)"}, {"internal/store/lua/raise.lua", "math.max(us, last + 1, ARGV[2] + 1)"}},
-		"ROLLCALL": {{"node/internal/session/replies.go", "reconcile finds jobs whose claim was lost"}},
+		"ROLLCALL": {{"node/internal/session/replies.go", "f.reconcileIfDue(ctx, r)"}},
 		"FENCE":    {{"internal/store/lua/exchange/settle.lua", "held[j] ~= token"}},
 		"ABOVE":    {{"internal/jobrun/longpoll.go", "t.skip(n)"}},
 	},

@@ -2,6 +2,7 @@ package structure
 
 import (
 	"bytes"
+	"cmp"
 	"flag"
 	"go/ast"
 	"go/format"
@@ -145,7 +146,7 @@ func (r reference) members(pkg, name string) string {
 	text := string(testkit.Must(format.Source([]byte(before + r.fields(pkg, name) + after))))
 	text = strings.ReplaceAll("\n"+text[len(before):len(text)-len(after)], "\n\t", "\n")
 	for _, m := range r.methods[pkg+"."+name] {
-		text += "\nfunc " + m.Name.Name + strings.TrimPrefix(types.ExprString(m.Type), "func")
+		text += "\nfunc " + m.Name.Name + r.publicNames(pkg, strings.TrimPrefix(types.ExprString(m.Type), "func"))
 	}
 	return strings.TrimSpace(text)
 }
@@ -186,9 +187,6 @@ var typeName = regexp.MustCompile(`[\w.]+`)
 // publicNames replaces the internal names in a type by those of their aliases.
 func (r reference) publicNames(pkg, text string) string {
 	return typeName.ReplaceAllStringFunc(text, func(name string) string {
-		if public := r.public[pkg+"."+name]; public != "" {
-			return public
-		}
-		return name
+		return cmp.Or(r.public[pkg+"."+name], r.public[name], name)
 	})
 }

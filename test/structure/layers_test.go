@@ -38,7 +38,8 @@ var bans = []ban{
 }
 
 // storeFeatures are the packages below internal/store. Each serves one feature, and can be read alone only as long as
-// it uses nothing of the others. Go itself keeps package store from importing them, since each imports store.
+// it uses nothing of the others. Go itself keeps package store from importing them, since each imports store. Two
+// packages there are no features: any may use sender, and jobstore builds on sender and bulkstore.
 // Package sender is not listed, because it serves no single feature: any of them may send its commands through it.
 var storeFeatures = []string{"breakerstore", "bulkstore", "deadstore", "historystore", "nodestore", "queuestore", "redisurl", "releasestore", "schedulestore", "sweepstore", "webstore"}
 

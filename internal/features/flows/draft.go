@@ -18,6 +18,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/internal/basics/tracing"
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/rules/flowrules"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -121,7 +122,7 @@ func (d *Draft) Step(ctx context.Context, def Definition) (err error) {
 	case len(d.addsTo) == flowrules.MaxSteps:
 		return badInput("step %s: a flow can have %d steps; use a batch for jobs that differ only in their payloads", def.Name, flowrules.MaxSteps)
 	}
-	d.client.RunHooks(ctx, &def.Request)
+	queuecontrol.Private.RunHooks(ctx, d.client, &def.Request)
 	if step.Queue, step.Terms, err = termsOf(def.Request); err == nil {
 		err = d.link(&step, def)
 	}
@@ -183,7 +184,7 @@ func termsOf(r queue.Request) (name string, terms jobdata.StepTerms, err error) 
 	case r.WaitReplicas != 0:
 		err = badInput("wait replicas: a job of a flow cannot have it, since the sweeper enqueues it")
 	default:
-		name, text, err := r.Terms()
+		name, text, err := queuecontrol.Private.Terms(r)
 		return name, jobdata.StepTerms(text), err
 	}
 	return "", "", err

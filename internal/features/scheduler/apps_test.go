@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
@@ -19,7 +20,7 @@ import (
 func (w *world) startNode(name, app, revision string, schedules ...string) (stop func()) {
 	var all []schedulestore.ScheduleDefinition
 	for _, s := range schedules {
-		d, err := minutely(s).Definition()
+		d, err := queuecontrol.Private.Definition(minutely(s))
 		w.must(err)
 		all = append(all, d)
 	}
@@ -119,7 +120,7 @@ func TestADeploymentDoesNotDelayOtherSchedules(t *testing.T) {
 func TestAStoredExpressionOfAWSKeepsWorkingWithAWarning(t *testing.T) {
 	w := newWorld(t)
 	aws := queue.Schedule{Name: "aws", Cron: "0 2 * * ? *", Job: queue.Request{Kind: "k"}}
-	d, err := aws.Definition()
+	d, err := queuecontrol.Private.Definition(aws)
 	w.must(err)
 	sync := Sync{App: "shop", Revision: "1", Schedules: []schedulestore.ScheduleDefinition{d}, Check: func(schedulestore.ScheduleRecord) error { return nil }}
 	_, err = sync.Apply(t.Context(), store.Of(w.client))

@@ -11,6 +11,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/rules/cron"
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
@@ -77,7 +78,7 @@ func PlanMissed(ctx context.Context, client *queue.Client, name string, within T
 	if len(c.Runs) > 1 {
 		s.Job.Group, s.Job.Order = cmp.Or(s.Job.Group, name), cmp.Or(s.Job.Order, queue.OrderSkipDead)
 	}
-	job, err := s.Definition()
+	job, err := queuecontrol.Private.Definition(s.Schedule)
 	for i := range c.ticks {
 		c.ticks[i].ScheduleDefinition = job
 	}

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/rules/joboutput"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -91,7 +92,7 @@ func TestARunThatIsMissingIsLateAndSaysWhy(t *testing.T) {
 		n.start(4 * hour)
 		n.wantAt(4*hour, "has expired")
 		n.want("advice", n.problem().Advice, "kelpie schedules run backup --tick 2026-03-01T13:00:00Z")
-		_, err := n.store.RunSchedule(t.Context(), "backup", noon.Add(time.Hour), nil)
+		_, err := queuecontrol.Private.RunSchedule(t.Context(), n.client, "backup", noon.Add(time.Hour), nil)
 		n.must(err)
 		n.start(5.5 * hour) // its expiry counts from its enqueue
 		n.want("its tick", n.running[0].DueAt, noon.Add(time.Hour))
@@ -178,7 +179,7 @@ func TestARunForAnOldTickDoesNotLookStuck(t *testing.T) {
 		n.at(minute)
 	}
 	n.end(5.5, errors.New("failed"))
-	_, err := n.store.RunSchedule(t.Context(), "backup", noon.Add(time.Minute), nil)
+	_, err := queuecontrol.Private.RunSchedule(t.Context(), n.client, "backup", noon.Add(time.Minute), nil)
 	n.must(err)
 	n.want("stuck", n.info("backup").Stuck, false)
 }
@@ -246,7 +247,7 @@ func TestARunForAPastTickObeysOverlap(t *testing.T) {
 	n := newNight(t, nil)
 	n.start(hour)
 	again := func(minute float64) error {
-		_, err := n.store.RunSchedule(t.Context(), "backup", noon.Add(time.Duration(minute)*time.Minute), nil)
+		_, err := queuecontrol.Private.RunSchedule(t.Context(), n.client, "backup", noon.Add(time.Duration(minute)*time.Minute), nil)
 		return err
 	}
 	n.want("beside a running job", errors.Is(again(hour-day), queue.ErrWrongState), true)

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/rules/lateness"
 	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
@@ -27,7 +28,7 @@ func (n *night) record() {
 }
 
 func (n *night) repeat(minute float64) error {
-	_, err := n.store.RunSchedule(n.t.Context(), "backup", noon.Add(time.Duration(minute)*time.Minute), nil)
+	_, err := queuecontrol.Private.RunSchedule(n.t.Context(), n.client, "backup", noon.Add(time.Duration(minute)*time.Minute), nil)
 	return err
 }
 

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
@@ -98,7 +99,7 @@ func TestAScheduleThatIsNotInForceIsAProblem(t *testing.T) {
 
 func TestAReloadBeginsARollout(t *testing.T) {
 	var c Checker
-	d, _ := minutely("a").Definition()
+	d, _ := queuecontrol.Private.Definition(minutely("a"))
 	c.sets = map[string][]schedulestore.ScheduleDefinition{"old": {d}}
 	nodes := []nodestore.NodeInfo{{App: "shop", Revision: "1", ScheduleSet: "old"}, {App: "shop", Revision: "2", ScheduleSet: "new", SchedulesSince: noon}}
 	if got := c.Problems(nil, nodes, noon.Add(time.Minute)); len(got) != 1 || !got[0].Early {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
@@ -21,7 +22,7 @@ import (
 func (w *world) syncOf(revision string, names ...string) Sync {
 	s := Sync{App: "shop", Revision: revision, Check: func(schedulestore.ScheduleRecord) error { return nil }}
 	for _, name := range names {
-		d, err := minutely(name).Definition()
+		d, err := queuecontrol.Private.Definition(minutely(name))
 		w.must(err)
 		s.Schedules = append(s.Schedules, d)
 	}
@@ -78,7 +79,7 @@ func TestNodesOfTwoReleasesAgreeOnASyncWithChosenDefaults(t *testing.T) {
 	chosen := minutely("a")
 	chosen.Job.MaxAttempts, chosen.Job.Timeout, chosen.Job.Backoff.Base = 3, 30*time.Minute, time.Second
 	again := w.syncOf("1")
-	again.Schedules = append(again.Schedules, testkit.Must(chosen.Definition()))
+	again.Schedules = append(again.Schedules, testkit.Must(queuecontrol.Private.Definition(chosen)))
 	w.sync(again, "1 ~a")
 	w.sync(w.syncOf("1", "a"), "1 ~a")
 }

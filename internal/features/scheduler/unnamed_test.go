@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
@@ -176,7 +177,7 @@ func TestTheNewestFileWithANameDefinesIt(t *testing.T) {
 	w, _, _ := twoHosts(t)
 	hourly := minutely("billing")
 	hourly.Cron = "@hourly"
-	stop := w.startWith("c", DefaultApp, "1.5", testkit.Must(hourly.Definition()))
+	stop := w.startWith("c", DefaultApp, "1.5", testkit.Must(queuecontrol.Private.Definition(hourly)))
 	w.at(11)
 	w.want("cron", w.info("billing").Cron, "@hourly")
 	w.want("problem", w.problemOf("billing").Detail, "The newer file of node c has another schedule of that name.")

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/features/flows"
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/limits"
@@ -196,7 +197,7 @@ func (o Operator) RemoveSchedule(ctx context.Context, s queue.Schedule) error {
 // RunSchedule starts the job of a schedule at once. If tick is not zero, the job runs for that past tick. k is an
 // optional idempotency key.
 func (o Operator) RunSchedule(ctx context.Context, s queue.Schedule, tick time.Time, k *jobdata.Keyed) (id string, err error) {
-	id, err = store.Of(o.Client).RunSchedule(ctx, s.Name, tick, k)
+	id, err = queuecontrol.Private.RunSchedule(ctx, o.Client, s.Name, tick, k)
 	entry := scheduleEntry(store.ActionRunSchedule, s)
 	entry.Job = id
 	if !tick.IsZero() {

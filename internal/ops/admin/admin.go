@@ -35,6 +35,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -47,6 +48,9 @@ type Operator struct {
 	// IsRoutine marks the audit entries as made by a program, so that its many entries do not push the entries of
 	// people out of the log.
 	IsRoutine bool
+
+	// Resumed receives the flows that the retries of this operator change. It may be nil.
+	Resumed *bulkstore.ResumedFlows
 
 	// Recorded is called with the audit entries of each action that has changed something. If err is not nil, some
 	// of these entries could not be written. The action still counts as successful.

@@ -10,13 +10,13 @@ import (
 	"strings"
 
 	"github.com/kelpiehq/kelpie/internal/basics/weburl"
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
-	"github.com/kelpiehq/kelpie/internal/store/callopts"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -79,8 +79,9 @@ func Version(r queue.Record) string {
 // EditJob edits one job, and returns the state in which the job was. It returns jobdata.ErrChanged if version
 // differs from the job's current Version.
 func (o Operator) EditJob(ctx context.Context, q, id string, e queue.Edit, version string) (queue.State, error) {
-	o.Client = o.Client.WithCallOptions(callopts.Options{EditVersion: version})
-	return o.ChangeJob(ctx, EditWith(e), q, id)
+	action := EditWith(e)
+	action.byID.EditVersion = version
+	return o.ChangeJob(ctx, action, q, id)
 }
 
 // countMoving counts the jobs that an earlier edit has begun to move to the target queue of a, but that have not
@@ -104,7 +105,7 @@ func (o Operator) countMoving(ctx context.Context, a JobAction, c call, sizes ma
 
 // ReadJob is Client.Job, but follows a job that has moved to another queue.
 func ReadJob(ctx context.Context, c *queue.Client, q, id string) (r queue.Record, _ error) {
-	err := store.Of(c).Follow(ctx, c.CallOptions().Reach, q, id, func(q string) (err error) {
+	err := queuecontrol.Private.Jobs(c).Follow(ctx, q, id, func(q string) (err error) {
 		r, err = c.Job(ctx, q, id)
 		return err
 	})
@@ -143,8 +144,9 @@ func (o Operator) CopyJobOnce(ctx context.Context, q, id string, e queue.Edit, k
 	if err != nil {
 		return r, store.Wrap("copy", q, id, err)
 	}
-	r.SetKeyed(key)
-	r.ID, err = o.Client.WithCallOptions(callopts.Options{Copied: jobdata.CopyOf(stored[0].Header)}).Enqueue(ctx, r)
+	queuecontrol.Private.SetKeyed(&r, key)
+	queuecontrol.Private.SetCopied(&r, jobdata.CopyOf(stored[0].Header))
+	r.ID, err = o.Client.Enqueue(ctx, r)
 	detail := strings.TrimSuffix("as "+r.ID+", "+editWords(e), ", ")
 	return r, o.finish(ctx, err, store.AuditEntry{What: store.ActionCopy, Queue: q, Target: id, Job: id, Kind: r.Kind, Count: 1, Detail: detail})
 }

@@ -9,11 +9,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
-	"github.com/kelpiehq/kelpie/internal/store/callopts"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -31,7 +31,6 @@ type JobAction struct {
 	byID bulkstore.Change
 	all  func(c *queue.Client, ctx context.Context, q string, s queue.State, f queue.Filter) iter.Seq2[queue.Progress, error]
 
-	retry  queue.RetryOptions
 	due    *bulkstore.DueTime // the new due time, for a reschedule
 	target string             // the queue to which an edit moves jobs
 }
@@ -61,7 +60,7 @@ func RetryWith(o queue.RetryOptions) JobAction {
 		words = append(words, "from the start")
 	}
 	return JobAction{
-		Name: store.ActionRetry, States: []queue.State{queue.Dead}, Words: strings.Join(words, ", "), Over: o.Over, retry: o,
+		Name: store.ActionRetry, States: []queue.State{queue.Dead}, Words: strings.Join(words, ", "), Over: o.Over,
 		byID: bulkstore.Change{Action: store.ActionRetry, Due: bulkstore.DueTime{Over: o.Over}, Priority: o.Priority, FromStart: o.FromStart},
 		all: func(c *queue.Client, ctx context.Context, q string, _ queue.State, f queue.Filter) iter.Seq2[queue.Progress, error] {
 			return c.RetryAll(ctx, q, f, o)
@@ -119,9 +118,10 @@ func (b *Batch) Expect(jobs int64) {
 }
 
 // ChangeJobs applies the action to some jobs of one queue, which share their Redis commands (see
-// queue.Client.ChangeJobs). It returns a result for each id. The audit entries are written later, by Record.
+// jobstore.Client.ChangeJobs). It returns a result for each id. The audit entries are written later, by Record.
 func (b *Batch) ChangeJobs(ctx context.Context, q string, ids []string) []bulkstore.Changed {
-	client := b.operator.Client.WithCallOptions(callopts.Options{Spread: b.spread, KeepAfterEnd: b.isSingle})
+	client, change := b.operator.Client, b.action.byID
+	change.Spread, change.KeepAfterEnd, change.Resumed = b.spread, b.isSingle, b.operator.Resumed
 	for _, id := range ids {
 		if err := checkNewPayload(ctx, client, q, id, b.action.byID.Payload); err != nil {
 			return slices.Repeat([]bulkstore.Changed{{Queue: q, Err: err}}, len(ids))
@@ -131,7 +131,7 @@ func (b *Batch) ChangeJobs(ctx context.Context, q string, ids []string) []bulkst
 	if b.entryOf(q) < 0 { // only the entry of a single job has a kind
 		kinds = b.operator.kindsOf(ctx, q, ids)
 	}
-	results := client.ChangeJobs(ctx, q, ids, b.action.byID)
+	results := queuecontrol.Private.Jobs(client).ChangeJobs(ctx, q, ids, change)
 	for i, r := range results {
 		if r.Err != nil {
 			continue
@@ -184,7 +184,7 @@ func RescheduleWith(delay time.Duration, at time.Time, over time.Duration) JobAc
 // Reschedule makes a job due after delay, or at the time at if that is not zero. It returns the new due time.
 func (o Operator) Reschedule(ctx context.Context, q, id string, delay time.Duration, at time.Time) (time.Time, error) {
 	entry := o.jobEntry(ctx, store.ActionReschedule, q, id)
-	due, err := o.Client.WithCallOptions(callopts.ReportQueue(&entry.Queue)).Reschedule(ctx, q, id, delay, at)
+	due, err := queuecontrol.Private.WithReach(o.Client, store.ReportQueue(&entry.Queue)).Reschedule(ctx, q, id, delay, at)
 	entry.Detail = "due " + view.Time(due).String()
 	return due, o.finish(ctx, err, entry)
 }
@@ -192,7 +192,7 @@ func (o Operator) Reschedule(ctx context.Context, q, id string, delay time.Durat
 // Signal sends a signal to a job. The audit log records the signal's name, and never its value.
 func (o Operator) Signal(ctx context.Context, q, id, name string, value json.RawMessage) error {
 	entry := o.jobEntry(ctx, store.ActionSignal, q, id)
-	err := o.Client.WithCallOptions(callopts.ReportQueue(&entry.Queue)).Signal(ctx, q, id, name, value)
+	err := queuecontrol.Private.WithReach(o.Client, store.ReportQueue(&entry.Queue)).Signal(ctx, q, id, name, value)
 	entry.Detail = name
 	return o.finish(ctx, err, entry)
 }
@@ -200,7 +200,7 @@ func (o Operator) Signal(ctx context.Context, q, id, name string, value json.Raw
 // RunNow makes a job due at once.
 func (o Operator) RunNow(ctx context.Context, q, id string) error {
 	entry := o.jobEntry(ctx, store.ActionReschedule, q, id)
-	_, err := o.Client.WithCallOptions(callopts.ReportQueue(&entry.Queue)).Reschedule(ctx, q, id, 0, time.Time{})
+	_, err := queuecontrol.Private.WithReach(o.Client, store.ReportQueue(&entry.Queue)).Reschedule(ctx, q, id, 0, time.Time{})
 	entry.Detail = "now"
 	return o.finish(ctx, err, entry)
 }

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
-	"github.com/kelpiehq/kelpie/internal/store/callopts"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -141,7 +141,7 @@ func (o Operator) Count(ctx context.Context, p Plan) (Plan, error) {
 			break
 		}
 		if p.Action.Name == store.ActionCancel || p.Action.Name == store.ActionRemove {
-			err := store.Of(o.Client).FinishTransfers(ctx, c.queue)
+			err := queuecontrol.Private.Jobs(o.Client).FinishTransfers(ctx, c.queue)
 			if err != nil && !errors.Is(err, queue.ErrRefused) { // a user who may only read can count too
 				return Plan{}, store.Wrap("count", c.queue, "", err)
 			}
@@ -153,7 +153,7 @@ func (o Operator) Count(ctx context.Context, p Plan) (Plan, error) {
 		start.ByTime = c.state() == queue.Active // active jobs have no position
 		c.start = &start
 		scope := bulkstore.Scope{States: c.states, Start: c.start, Record: p.Counted, Sizes: map[queue.State]int64{}}
-		if c.jobs, err = o.Client.Count(ctx, c.queue, c.state(), f.Within(scope)); err != nil {
+		if c.jobs, err = o.Client.Count(ctx, c.queue, c.state(), queuecontrol.Private.Within(f, scope)); err != nil {
 			return Plan{}, err
 		}
 		moving, err := o.countMoving(ctx, p.Action, c, scope.Sizes)
@@ -241,9 +241,9 @@ type Step struct {
 // ChangeJob.
 func (o Operator) Apply(ctx context.Context, p Plan) iter.Seq2[Step, error] {
 	return func(yield func(Step, error) bool) {
-		resumed := cmp.Or(o.Client.CallOptions().Resumed, bulkstore.NewResumedFlows()) // one record for all queues
-		client := o.Client.WithCallOptions(callopts.Options{Resumed: resumed, KeepAfterEnd: p.Total() == 1})
-		a := application{Plan: p, client: client, yield: yield, entryOf: map[Part]int{}, undo: bulkstore.NewUndoJobs()}
+		a := application{Plan: p, client: o.Client, yield: yield, entryOf: map[Part]int{}, undo: bulkstore.NewUndoJobs()}
+		a.resumed = cmp.Or(o.Resumed, bulkstore.NewResumedFlows())
+		a.isSingle = p.Total() == 1
 		defer func() {
 			if p.Brief && len(a.entries) > briefEntries {
 				a.entries = []store.AuditEntry{{What: p.Action.Name, Count: int(a.done), Detail: p.detail("in several queues")}}
@@ -267,12 +267,14 @@ func (o Operator) Apply(ctx context.Context, p Plan) iter.Seq2[Step, error] {
 // application holds the state of one run of Apply.
 type application struct {
 	Plan
-	client  *queue.Client
-	yield   func(Step, error) bool
-	entries []store.AuditEntry
-	entryOf map[Part]int // the index in entries, by queue and state
-	done    int64
-	undo    *bulkstore.UndoJobs
+	client   *queue.Client
+	yield    func(Step, error) bool
+	entries  []store.AuditEntry
+	entryOf  map[Part]int // the index in entries, by queue and state
+	done     int64
+	undo     *bulkstore.UndoJobs
+	resumed  *bulkstore.ResumedFlows // one record for all queues
+	isSingle bool                    // the plan has counted one job, which is therefore kept after its end
 }
 
 // changeQueue makes the calls of one queue. It returns false if Apply must end.
@@ -284,7 +286,7 @@ func (a *application) changeQueue(ctx context.Context, calls []call) bool {
 		if !ok {
 			break
 		}
-		scope := bulkstore.Scope{States: c.states, Start: c.start, Due: a.Action.due}
+		scope := bulkstore.Scope{States: c.states, Start: c.start, Due: a.Action.due, KeepAfterEnd: a.isSingle, Resumed: a.resumed}
 		if a.Action.Name != store.ActionRetry {
 			scope.Strict = aside
 		} else {
@@ -293,7 +295,7 @@ func (a *application) changeQueue(ctx context.Context, calls []call) bool {
 		if c.jobs > 0 {
 			scope.Only = a.Counted
 		}
-		for progress, err := range a.Action.all(a.client, ctx, q, c.state(), f.Within(scope)) {
+		for progress, err := range a.Action.all(a.client, ctx, q, c.state(), queuecontrol.Private.Within(f, scope)) {
 			if !a.report(q, progress, err) {
 				return false
 			}

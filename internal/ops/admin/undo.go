@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/kelpiehq/kelpie/internal/store/callopts"
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -15,8 +15,9 @@ func (a *application) retryUndoJobs(ctx context.Context) {
 	for q, ids := range a.undo.All() {
 		var step queue.Progress
 		var failure error
-		client := a.client.WithCallOptions(callopts.Options{Spread: a.undo.Spreads[q]})
-		for _, r := range client.Retry(ctx, q, ids, a.Action.retry) {
+		retry := a.Action.byID
+		retry.Spread, retry.KeepAfterEnd, retry.Resumed = a.undo.Spreads[q], a.isSingle, a.resumed
+		for _, r := range queuecontrol.Private.Jobs(a.client).Retry(ctx, q, ids, retry) {
 			switch {
 			case r.Err == nil:
 				step.IDs, step.States = append(step.IDs, r.ID), append(step.States, queue.Dead)

@@ -8,7 +8,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redisserver"
 	"github.com/kelpiehq/kelpie/chaos/redistest"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
@@ -62,7 +62,7 @@ var events = map[string]struct {
 		"+line:feed -line:feed", []string{"its job is still running. A run should have completed by 2040-03-01 21:30 UTC"}},
 	"the next tick replaces a repeat that has not started": {func(n *night, h0, _, _ *host) {
 		h0.limitUntil = 690
-		_, err := store.Of(n.client).RunSchedule(n.ctx, h0.schedule(), at(120), nil)
+		_, err := queuecontrol.Private.RunSchedule(n.ctx, n.client, h0.schedule(), at(120), nil)
 		n.check(err)
 	}, "+missed -missed", []string{"schedules run tasks.h0 --tick 2040-03-01T20:02:00Z"}},
 	"a restore brings back an active job whose run has ended": {func(n *night, _, _, h2 *host) {

@@ -7,10 +7,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -210,7 +210,7 @@ func (h *host) report() {
 			r.claims = []*jobrun.Claim{r.settledBy}
 		case isUnknown && needsOwnJob:
 			h.reports++
-			_, err := store.Of(h.client).RunSchedule(h.ctx, h.schedule(), at(r.tick), &jobdata.Keyed{ID: fmt.Sprint(cronqueue.ReportPrefix, h.reports), Digest: "0"})
+			_, err := queuecontrol.Private.RunSchedule(h.ctx, h.client, h.schedule(), at(r.tick), &jobdata.Keyed{ID: fmt.Sprint(cronqueue.ReportPrefix, h.reports), Digest: "0"})
 			h.check(err)
 		}
 	}

@@ -20,10 +20,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/internal/store/callopts"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -159,7 +159,6 @@ func (w *watcher) step(ctx context.Context) error {
 // that an earlier try has enqueued the message.
 func (w *watcher) enqueue(ctx context.Context) error {
 	store.Of(w.client).ForceEnqueues()
-	client := w.client.WithCallOptions(callopts.Options{IgnoreCapacity: true})
 	for _, m := range w.record.Unsent {
 		if w.failedEnqueues >= postDirectlyAfter && w.target.IsURL() {
 			if err := w.target.postNow(ctx, m); err != nil {
@@ -171,7 +170,8 @@ func (w *watcher) enqueue(ctx context.Context) error {
 		r := queue.Request{Kind: w.target.Kind(), JobOptions: jobOptions}
 		r.ID = m.ID
 		r.Payload, _ = json.Marshal(m) // plain fields: cannot fail
-		if _, err := client.Enqueue(ctx, r); err != nil && !errors.Is(err, queue.ErrExists) && !errors.Is(err, queue.ErrReserved) {
+		queuecontrol.Private.IgnoreCapacity(&r)
+		if _, err := w.client.Enqueue(ctx, r); err != nil && !errors.Is(err, queue.ErrExists) && !errors.Is(err, queue.ErrReserved) {
 			w.failedEnqueues++
 			return err
 		}

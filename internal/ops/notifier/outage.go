@@ -13,7 +13,6 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/rules/outage"
 	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/internal/store/callopts"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -55,7 +54,7 @@ func EnqueueRedisIsBack(ctx context.Context, c *queue.Client, kind string, r out
 	job.Unique, job.UniqueFor, job.UniqueWhile = keyNoRedis, time.Minute, queue.Waiting
 	job.Payload, _ = json.Marshal(outageMessage(store.Of(c).Prefix(), p, r)) // plain fields: cannot fail
 	store.Of(c).ForceEnqueues()
-	_, err := c.WithCallOptions(callopts.Options{IgnoreCapacity: true}).Enqueue(ctx, job)
+	_, err := c.Enqueue(ctx, job)
 	if errors.Is(err, queue.ErrDuplicate) {
 		return nil
 	}

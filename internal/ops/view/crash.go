@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
 	"github.com/kelpiehq/kelpie/internal/store/deadstore"
 	"github.com/kelpiehq/kelpie/internal/store/nodestore"
@@ -49,7 +50,7 @@ func RetryWarning(ctx context.Context, c *queue.Client, name string, f queue.Fil
 		if errors.Is(err, queue.ErrUnreachable) { // each further read would wait as long
 			return ""
 		}
-		if f.Fits(&r) && warning(&r) != "" {
+		if queuecontrol.Private.Fits(f, &r) && warning(&r) != "" {
 			return warning(&r)
 		}
 	}

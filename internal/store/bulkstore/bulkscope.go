@@ -26,6 +26,10 @@ type Scope struct {
 	Strict *SetAside // shared by the operations on one queue; the caller finishes it
 	Undo   *UndoJobs // shared by the retries in all queues; the caller finishes it
 	Due    *DueTime  // makes queue.Client.EditAll a reschedule
+
+	// For a retry or an edit: see the fields of Change.
+	KeepAfterEnd bool
+	Resumed      *ResumedFlows
 }
 
 // DueTime says when rescheduled jobs are due: at At, or after Delay if At is zero. If Over is set, their due

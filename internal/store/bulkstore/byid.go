@@ -1,6 +1,10 @@
 package bulkstore
 
 import (
+	"cmp"
+	"fmt"
+	"time"
+
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
@@ -17,6 +21,41 @@ type Change struct {
 	// The other new values of an edit: see queue.Edit.
 	Payload     []byte
 	Kind, Queue string
+
+	// EditVersion makes an edit fail with jobdata.ErrChanged unless the job still has this jobdata.EditVersion.
+	EditVersion string
+	// KeepAfterEnd makes a retry or an edit keep the job for at least an hour after its end, so that an operator
+	// can see whether her repair has worked. It is meant for one job, because many would fill Redis.
+	KeepAfterEnd bool
+	// Spread is shared by several retries or reschedules, so that each call continues the due times of the call
+	// before. It may be nil.
+	Spread *Spread
+	// Resumed receives the flows that a retry changes. Retries that share the record also know when an earlier
+	// retry has already restarted a whole flow. It may be nil.
+	Resumed *ResumedFlows
+}
+
+// CheckOver returns ErrBadInput unless due times can be spread over the duration d.
+func CheckOver(d time.Duration) error {
+	if d < 0 || d > jobdata.MaxDelay {
+		return fmt.Errorf("over %v: must be 0 to 100 years%w", d, jobdata.BadInput)
+	}
+	return nil
+}
+
+// CheckRetry returns an error for the first invalid option of a retry.
+func (c Change) CheckRetry() error {
+	return cmp.Or(CheckOver(c.Due.Over), jobdata.CheckPriority(c.Priority))
+}
+
+// CheckEdit returns an error for the first invalid value of an edit.
+func (c Change) CheckEdit(maxPayload int) error {
+	if c.Payload == nil && c.Kind == "" && c.Priority == nil && c.Queue == "" {
+		return fmt.Errorf("the edit is empty: give a payload, a kind, a priority or a queue%w", jobdata.BadInput)
+	}
+	return cmp.Or(
+		jobdata.CheckName("kind", cmp.Or(c.Kind, "unchanged")), jobdata.CheckName("queue", cmp.Or(c.Queue, "unchanged")),
+		jobdata.CheckPriority(c.Priority), jobdata.CheckPayload(c.Payload, maxPayload))
 }
 
 // Changed is what a Change has done to one job.

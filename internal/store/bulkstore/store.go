@@ -2,8 +2,8 @@
 // Package queue runs such a bulk operation in bounded steps. This package selects the jobs, orders them so that
 // strict groups stay in order if the operation stops halfway, and tells the flows whose jobs are affected.
 //
-// The package owns no keys. It reads the lists of jobs, and locks and marks the records of flows. The scripts
-// that change the selected jobs are run by package queue.
+// The package owns no keys. It reads the lists of jobs, and locks and marks the records of flows. Package
+// jobstore runs the scripts that change the selected jobs.
 package bulkstore
 
 import "github.com/kelpiehq/kelpie/internal/store"

@@ -31,11 +31,18 @@ type Job struct {
 	OnResult func(Result)
 }
 
-// Result is the outcome of the enqueue of one job.
+// Result is the outcome of an enqueue or a retry for one job. Users see it as queue.Result.
 type Result struct {
-	ID       string // the id of the job, or for a duplicate the id of the job that owns the unique key
-	Err      error
-	Replaced bool // the job that owns the unique key has received the payload and the options
+	// ID is the job's id. It is set even if Err is not nil, provided that the job had an id by then. With
+	// ErrDuplicate or Replaced, it is the id of the job that owns the unique key.
+	ID string
+
+	// Err is nil if the operation has succeeded for this job.
+	Err error
+
+	// Replaced is true if no new job was stored, because an existing job owned the unique key and has received
+	// the new payload and options. See JobOptions.OnDuplicate.
+	Replaced bool
 }
 
 func (r *Job) report(result Result) {

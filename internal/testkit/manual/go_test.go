@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path"
+	"slices"
 	"strings"
 	"testing"
 
@@ -53,17 +54,19 @@ func TestGoSamplesCompile(t *testing.T) {
 	}
 }
 
-func TestThePackageCommentOfNodeBeginsWithAProgram(t *testing.T) {
+func TestThePackageCommentsOfNodeAndQueueBeginWithAProgram(t *testing.T) {
 	testkit.Slow(t)
 	t.Parallel()
-	file := testkit.Must(parser.ParseFile(token.NewFileSet(), "", Read(t, "node/doc.go").Text, parser.ParseComments))
-	for _, block := range new(comment.Parser).Parse(file.Doc.Text()).Content {
-		if code, isCode := block.(*comment.Code); isCode {
-			newCompiler(t).check(t, true, code.Text)
-			return
+	compiler := newCompiler(t)
+	for _, name := range []string{"node/doc.go", "queue/doc.go"} {
+		file := testkit.Must(parser.ParseFile(token.NewFileSet(), "", Read(t, name).Text, parser.ParseComments))
+		blocks := new(comment.Parser).Parse(file.Doc.Text()).Content
+		first := slices.IndexFunc(blocks, func(b comment.Block) bool { _, isCode := b.(*comment.Code); return isCode })
+		if first < 0 {
+			t.Fatalf("the comment in %s has no code", name)
 		}
+		compiler.check(t, true, blocks[first].(*comment.Code).Text)
 	}
-	t.Error("the comment has no code")
 }
 
 type compiler struct {

@@ -16,9 +16,9 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/basics/access"
 	"github.com/kelpiehq/kelpie/internal/basics/tracing"
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
-	"github.com/kelpiehq/kelpie/internal/store/callopts"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -256,11 +256,13 @@ func (s *jobStream) storeRun(items []input.Item) (failure error) {
 		}
 	}
 	ctx := context.WithoutCancel(s.traced())
-	client := s.client
+	var results []queue.Result
 	if items[0].Key != "" {
-		client = client.WithCallOptions(callopts.Options{IndependentJobs: true})
+		results = queuecontrol.Private.EnqueueIndependent(ctx, s.client, requests)
+	} else {
+		results = s.client.EnqueueMany(ctx, requests)
 	}
-	for i, res := range client.EnqueueMany(ctx, requests) {
+	for i, res := range results {
 		outcomes[i].set(res)
 	}
 	s.checkRepeats(outcomes)

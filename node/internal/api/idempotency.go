@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -66,7 +67,7 @@ func (c *call) applyKey(r *queue.Request, own string, n int) outcome {
 	} else {
 		o.keyed = c.keyed(r, n)
 	}
-	r.SetKeyed(o.keyed)
+	queuecontrol.Private.SetKeyed(r, o.keyed)
 	return o
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/basics/access"
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -144,7 +145,7 @@ func reportRun(c *call, s queue.ScheduleInfo) error {
 		return wrongState.errorf("a report with a tick needs an Idempotency-Key")
 	}
 	o.keyed.ID = cronqueue.ReportPrefix + strings.TrimPrefix(o.keyed.ID, "k-")
-	id, err := store.Of(c.client).RunSchedule(c.ctx, s.Name, tick, o.keyed)
+	id, err := queuecontrol.Private.RunSchedule(c.ctx, c.client, s.Name, tick, o.keyed)
 	o.set(queue.Result{ID: id, Err: err})
 	return c.replyStored(o, "")
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/basics/access"
 	"github.com/kelpiehq/kelpie/internal/features/pull"
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
@@ -94,11 +95,11 @@ func getOutput(c *call) error {
 	id, mayRead := c.r.PathValue("id"), c.caller.Has(access.Read)
 	q := store.OutputQuery{Fence: jobdata.ParseInt(c.query.Get("fence")), From: jobdata.ParseInt(c.query.Get("from")), NoPrograms: !mayRead}
 	wait, _ := input.Duration(c.query.Get("wait")) // it was checked
-	reach := c.client.CallOptions().Reach
+	jobs := queuecontrol.Private.Jobs(c.client)
 	var out store.OutputText
 	read := func() error {
-		return store.Of(c.client).Follow(c.ctx, reach, c.jobQueue(), id, func(name string) (err error) {
-			out, err = store.Of(c.client).ReadOutput(c.ctx, name, id, q)
+		return jobs.Follow(c.ctx, c.jobQueue(), id, func(name string) (err error) {
+			out, err = jobs.ReadOutput(c.ctx, name, id, q)
 			return err
 		})
 	}
@@ -106,7 +107,7 @@ func getOutput(c *call) error {
 	err := c.await(maxJobWait, func(context.Context) error { return read() }, read)
 	if err == nil && isAllowed() && wait > 0 && !out.IsNews(q) {
 		err = c.await(wait, func(ctx context.Context) (err error) {
-			out, err = store.Of(c.client).AwaitOutput(ctx, reach, c.jobQueue(), id, q)
+			out, err = jobs.AwaitOutput(ctx, c.jobQueue(), id, q)
 			return err
 		}, read)
 	}

@@ -15,9 +15,9 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/kelpiehq/kelpie/internal/basics/access"
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/internal/store/callopts"
 )
 
 // Every request to the API needs the same checks: who is calling, whether the token is within its rate, whether it
@@ -207,7 +207,7 @@ func (c *call) run() (err error) {
 	}
 	if c.r.PathValue("id") != "" {
 		reach := store.Reach{MayUse: c.caller.MayUse, OnFollow: func(queue string) { c.movedTo = queue }}
-		c.client = c.client.WithCallOptions(callopts.Options{Reach: reach})
+		c.client = queuecontrol.Private.WithReach(c.client, reach)
 	}
 	return c.route.serve(c)
 }

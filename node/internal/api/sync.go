@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/kelpiehq/kelpie/internal/basics/access"
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/rules/cron"
@@ -145,7 +146,7 @@ func (c *call) readSync() (s scheduler.Sync, err error) {
 			for _, f := range p.Errors {
 				all.add(at+strings.TrimPrefix(f.Location, "body"), "schedule %.100s: %s", one.Name, f.Message)
 			}
-		} else if d, err = schedule.Definition(); err != nil {
+		} else if d, err = queuecontrol.Private.Definition(schedule); err != nil {
 			all.add(at, "%v", err)
 		} else if seen[d.Name] {
 			all.add(at+".name", "schedule %s: is named twice", d.Name)

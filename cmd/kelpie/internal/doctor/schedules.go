@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
 	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
@@ -67,7 +68,7 @@ func judgeSchedules(app string, own []queue.Schedule, stored []queue.ScheduleInf
 	var set []schedulestore.ScheduleDefinition
 	var different, taken []string
 	for _, s := range own {
-		def, _ := s.Definition() // reading the file has already validated each schedule
+		def, _ := queuecontrol.Private.Definition(s) // reading the file has already validated each schedule
 		if found := rest[s.Name]; found != nil && found.App != app {
 			taken = append(taken, s.Name)
 		} else if !scheduler.InForce(def, app, found) {

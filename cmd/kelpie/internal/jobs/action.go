@@ -15,7 +15,6 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
-	"github.com/kelpiehq/kelpie/internal/store/callopts"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -109,8 +108,8 @@ func (a *actionFlags) run(cmd *cobra.Command, args []string) error {
 		}
 	}
 	resumed := bulkstore.NewResumedFlows()
-	c = c.WithCallOptions(callopts.Options{Resumed: resumed})
 	r := actionRun{actionFlags: a, cmd: cmd, client: c, operator: connect.Operator(cmd, c), out: cli.NewOutput(cmd, a.json), printIDs: a.ids, done: tally{}}
+	r.operator.Resumed = resumed
 	r.out.Strict = !a.confirm.DryRun
 	r.list = r.out.Listing("ID", "QUEUE", "STATE")
 	ctx := cmd.Context()

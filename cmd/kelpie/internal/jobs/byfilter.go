@@ -87,11 +87,12 @@ func (m *bulkAction) run(ctx context.Context) error {
 		plan.Counted = bulkstore.NewIDSet(math.MaxInt64)
 	}
 	m.total = -1
-	searcher, bar := m.filter.searchBar(ctx, m.cmd, m.client, m.queues, m.states...)
+	withBar, bar := m.filter.searchBar(ctx, m.cmd, m.client, f, m.queues, m.states...)
 	if !m.confirm.Yes || m.confirm.DryRun || cli.IsTerminal(m.cmd.ErrOrStderr()) && !bar.Shown() {
-		counter := m.operator
-		counter.Client = searcher
-		counted, err := counter.Count(ctx, plan)
+		toCount := plan
+		toCount.Filter = withBar
+		counted, err := m.operator.Count(ctx, toCount)
+		counted.Filter = f // the bar shows only the count
 		bar.Clear()
 		if err != nil {
 			return m.Explain(err)
@@ -112,7 +113,7 @@ func (m *bulkAction) run(ctx context.Context) error {
 	if m.total >= 0 {
 		bar = cli.NewCountBar(m.cmd, m.action.Name, m.total)
 	} else {
-		m.operator.Client = searcher // the bar of the search shows the progress
+		plan.Filter = withBar // the bar of the search shows the progress
 	}
 	m.bar = bar
 	if err := m.change(ctx, plan); err != nil {

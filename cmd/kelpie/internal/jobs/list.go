@@ -90,7 +90,7 @@ func (l *listFlags) list(cmd *cobra.Command, c *queue.Client, _ []string) error 
 	broken := []error{l.Explain(away)}
 	searches, bar := l.filter.selection().Searches(), cli.ProgressBar{}
 	if !l.json || !out.Screen { // a bar would garble JSON on the same screen, which is not written in whole lines
-		c, bar = l.filter.searchBar(ctx, cmd, c, queues, l.states...)
+		f, bar = l.filter.searchBar(ctx, cmd, c, f, queues, l.states...)
 	}
 	if searches {
 		l.empty += searchHint
@@ -168,8 +168,8 @@ func (l *listFlags) summarize(cmd *cobra.Command, c *queue.Client, _ []string) e
 	if err != nil {
 		return err
 	}
-	searcher, bar := l.filter.searchBar(cmd.Context(), cmd, c, queues, queue.Dead)
-	found, broken := searcher.DeadGroups(cmd.Context(), f, queues...)
+	f, bar := l.filter.searchBar(cmd.Context(), cmd, c, f, queues, queue.Dead)
+	found, broken := c.DeadGroups(cmd.Context(), f, queues...)
 	bar.Clear()
 	if store.AwayQueues(broken) != nil {
 		broken = l.Explain(broken)

@@ -9,9 +9,9 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/rules/joboutput"
 	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/internal/store/callopts"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -84,7 +84,7 @@ func printOutput(cmd *cobra.Command, c *queue.Client, out *cli.Output, name, id 
 	read := store.Of(c).ReadOutput
 	if follow {
 		read = func(ctx context.Context, name, id string, at store.OutputQuery) (store.OutputText, error) {
-			return store.Of(c).AwaitOutput(ctx, callopts.ReportQueue(&r.Queue).Reach, name, id, at)
+			return queuecontrol.Private.Jobs(c).WithReach(store.ReportQueue(&r.Queue)).AwaitOutput(ctx, name, id, at)
 		}
 	}
 	p := outputPrinter{out: out, display: joboutput.Display{IsTerminal: cli.IsTerminal(cmd.OutOrStdout())}}

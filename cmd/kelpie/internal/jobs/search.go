@@ -9,9 +9,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
-	"github.com/kelpiehq/kelpie/internal/store/callopts"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -41,11 +41,11 @@ func (f *filter) searchFlags(cmd *cobra.Command) {
 	cli.CommandLineOnly(cmd, "payload", "meta")
 }
 
-// searchBar returns a progress bar, and a client whose searches advance that bar. If the filter is no search, or
-// stderr is no terminal, it returns c itself and a bar that shows nothing.
-func (f *filter) searchBar(ctx context.Context, cmd *cobra.Command, c *queue.Client, queues []string, states ...queue.State) (*queue.Client, cli.ProgressBar) {
+// searchBar returns a progress bar, and a copy of search that advances that bar. If the filter is no search, or
+// stderr is no terminal, it returns search itself and a bar that shows nothing.
+func (f *filter) searchBar(ctx context.Context, cmd *cobra.Command, c *queue.Client, search queue.Filter, queues []string, states ...queue.State) (queue.Filter, cli.ProgressBar) {
 	if !f.selection().Searches() || !cli.IsTerminal(cmd.ErrOrStderr()) {
-		return c, cli.ProgressBar{}
+		return search, cli.ProgressBar{}
 	}
 	var total, read int64
 	for _, part := range admin.Parts(queues, states...) {
@@ -53,10 +53,10 @@ func (f *filter) searchBar(ctx context.Context, cmd *cobra.Command, c *queue.Cli
 		total += n
 	}
 	bar := cli.NewCountBar(cmd, "search", total)
-	return c.WithCallOptions(callopts.Options{OnSearched: func(jobs int) {
+	return queuecontrol.Private.OnSearched(search, func(jobs int) {
 		read += int64(jobs)
 		bar.Set(min(read, total-1)) // never fill the bar: more jobs may arrive, and a full bar is not redrawn
-	}}), bar
+	}), bar
 }
 
 // jobsOf yields the matching jobs of one queue, state by state.
@@ -70,7 +70,7 @@ func (l *listFlags) jobsOf(ctx context.Context, c *queue.Client, q string, f que
 	together := bulkstore.JoinUnfinished(states)[0]
 	follows := len(together) > 1 && l.filter.selection().Searches()
 	if follows {
-		states, f = append(states, queue.Unfinished), f.Within(bulkstore.Scope{States: together})
+		states, f = append(states, queue.Unfinished), queuecontrol.Private.Within(f, bulkstore.Scope{States: together})
 	}
 	return func(yield func(queue.Record, error) bool) {
 		listed := map[string]bool{}

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
 	"github.com/kelpiehq/kelpie/internal/ops/limits"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -66,7 +67,7 @@ func (f *Flags) removals(ctx context.Context, name string) (warnings []string, e
 	}
 	var own []schedulestore.ScheduleDefinition
 	for _, s := range f.Config.Schedules {
-		d, _ := s.Definition() // the file is valid
+		d, _ := queuecontrol.Private.Definition(s) // the file is valid
 		own = append(own, d)
 	}
 	p.self.ScheduleSet = schedulestore.NewScheduleSet(p.self.App, own).ID

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
@@ -153,7 +154,7 @@ func TestLinesStartInAnOutageAndAreReportedAfterwards(t *testing.T) {
 		t.Errorf("the runs are %+v", r.runs("a"))
 	}
 	r.awaitMinutes("a", 1, 2, 3, 4)
-	r.await(must(store.Of(r.jobs).RunSchedule(t.Context(), "a.web1", r.tick(4), nil)), queue.Completed)
+	r.await(must(queuecontrol.Private.RunSchedule(t.Context(), r.jobs, "a.web1", r.tick(4), nil)), queue.Completed)
 	r.awaitMinutes("a", 1, 2, 3, 4, 4)
 }
 

@@ -10,8 +10,8 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/croncmd/unit"
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
@@ -73,7 +73,7 @@ func TestAJobChoosesOnlyWhichLineRunsAndWhen(t *testing.T) {
 	}
 	ofOther.Name = "a.web1"
 	testkit.Check(t, h.jobs.SetSchedule(t.Context(), ofOther))
-	h.await(must(store.Of(h.jobs).RunSchedule(t.Context(), "a.web1", time.Unix(365*86400, 0), nil)), queue.Completed)
+	h.await(must(queuecontrol.Private.RunSchedule(t.Context(), h.jobs, "a.web1", time.Unix(365*86400, 0), nil)), queue.Completed)
 	seen := h.read("seen")
 	if strings.Contains(seen, "forged") || strings.Contains(seen, h.tokens["web1"]) || !strings.HasSuffix(seen, "\nown input\n") ||
 		!strings.Contains(seen, "KELPIE_JOB_DUE_AT=1971-01-01T00:00:00Z\n") {

@@ -1,10 +1,13 @@
-package queue
+package jobstore
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"sync"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -43,7 +46,7 @@ type listener struct {
 	queue, id string
 	since     time.Time     // by Redis's clock
 	notified  chan struct{} // one slot
-	unread    []*End        // only without an id; under endReader.mu
+	unread    []*store.End  // only without an id; under endReader.mu
 }
 
 func (l *listener) notify() {
@@ -55,21 +58,21 @@ func (l *listener) notify() {
 
 // listen returns a listener for the ends from now on. The caller must remove it.
 func (c *Client) listen(ctx context.Context, queue, id string) (*listener, error) {
-	now, err := store.RepeatRead(ctx, c.store, func() (time.Time, error) { return c.store.NowOf(ctx, queue) })
+	now, err := store.RepeatRead(ctx, c.Store, func() (time.Time, error) { return c.NowOf(ctx, queue) })
 	if err != nil {
 		return nil, err
 	}
 	select {
 	case <-c.sender.Closed():
-		return nil, store.Wrap("wait", queue, id, ErrClosed)
+		return nil, store.Wrap("wait", queue, id, jobdata.ErrClosed)
 	default:
 	}
-	r := &c.ends
+	r := c.ends
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.feeds == nil {
 		if !c.sender.Go(c.readEnds) {
-			return nil, store.Wrap("wait", queue, id, ErrClosed)
+			return nil, store.Wrap("wait", queue, id, jobdata.ErrClosed)
 		}
 		r.feeds, r.err = map[string]*feed{}, nil
 	}
@@ -104,7 +107,7 @@ const readEndsTimeout = 3 * time.Second
 func (c *Client) readEnds() {
 	for positions := c.ends.positions(); positions != nil; positions = c.ends.positions() {
 		ctx, cancel := context.WithTimeout(context.Background(), readEndsTimeout)
-		ends, err := c.store.ReadEnds(ctx, positions, readEndsFor)
+		ends, err := c.ReadEnds(ctx, positions, readEndsFor)
 		cancel()
 		c.ends.deliver(ends, positions, err)
 		if err != nil {
@@ -143,7 +146,7 @@ func (r *endReader) positions() map[string]string {
 
 // deliver passes on the outcome of a read. When an outage begins or ends, it notifies all
 // listeners: Redis may have lost jobs or entries.
-func (r *endReader) deliver(ends []End, positions map[string]string, err error) {
+func (r *endReader) deliver(ends []store.End, positions map[string]string, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if (err == nil) != (r.err == nil) {
@@ -174,7 +177,7 @@ func (r *endReader) deliver(ends []End, positions map[string]string, err error) 
 }
 
 // next takes the oldest unread end of l, or returns nil. behind says that ends were dropped.
-func (r *endReader) next(l *listener) (e *End, behind bool) {
+func (r *endReader) next(l *listener) (e *store.End, behind bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if n := len(l.unread); n == 0 || n > maxUnread {
@@ -192,4 +195,39 @@ func (r *endReader) failure() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.err
+}
+
+func (c *Client) Ends(ctx context.Context, queue string, yield func(store.End, error) bool) error {
+	if err := jobdata.CheckName("queue", queue); err != nil {
+		return err
+	}
+	if err := c.CheckStreams(ctx); err != nil {
+		return err
+	}
+	l, err := c.listen(ctx, queue, "")
+	if err != nil {
+		return err
+	}
+	defer c.ends.remove(l)
+	defer c.Unlisten(context.WithoutCancel(ctx), queue)
+	if err := c.Listen(ctx, queue); err != nil {
+		return err
+	}
+	for renewed := time.Now(); ; {
+		if err := c.sleep(ctx, l, time.Second); err != nil {
+			return err
+		}
+		if time.Since(renewed) >= pollEnds && c.Listen(ctx, queue) == nil {
+			renewed = time.Now()
+		}
+		if err := c.ends.failure(); errors.Is(err, jobdata.ErrRefused) || errors.Is(err, jobdata.ErrWrongType) || errors.Is(err, jobdata.ErrClosed) {
+			return err
+		}
+		switch e, behind := c.ends.next(l); {
+		case behind:
+			return &jobdata.OpError{Op: "listen", Queue: queue, Err: fmt.Errorf("the reader is more than %d ended jobs behind", maxUnread)}
+		case e != nil && !yield(*e, nil):
+			return nil
+		}
+	}
 }

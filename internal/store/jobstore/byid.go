@@ -1,4 +1,4 @@
-package queue
+package jobstore
 
 import (
 	"context"
@@ -15,37 +15,29 @@ import (
 // an action on a single job, such as Cancel, is the same action with one id.
 
 // ChangeJobs does one action to some jobs of a queue, and returns a result for each id, in the same order.
-// Each job fares as with Cancel, Remove, Reschedule, Retry or Edit, but the jobs share their commands. So ids
+// Each job fares as with queue.Client.Cancel, Remove, Reschedule, Retry or Edit, but the jobs share their commands. So ids
 // should have about 100 jobs at most, and none twice.
-//
-// It is for Kelpie's own packages, and may change in any release.
 func (c *Client) ChangeJobs(ctx context.Context, queue string, ids []string, change bulkstore.Change) []bulkstore.Changed {
 	results := c.changeHere(ctx, queue, ids, change)
 	var outage error // after which each further search would wait as long
 	for i, id := range ids {
 		r := &results[i]
-		if mayHaveMoved := errors.Is(r.Err, ErrNoJob) || errors.Is(r.Err, ErrWrongState); !mayHaveMoved {
+		if mayHaveMoved := errors.Is(r.Err, jobdata.ErrNoJob) || errors.Is(r.Err, jobdata.ErrWrongState); !mayHaveMoved {
 			continue
 		}
 		if outage != nil {
 			r.Err = outage
 			continue
 		}
-		r.Err = c.store.FollowAfter(ctx, c.call.Reach, r.Err, queue, id, func(home string) error {
+		r.Err = c.FollowAfter(ctx, r.Err, queue, id, func(home string) error {
 			*r = c.changeHere(ctx, home, []string{id}, change)[0]
 			return r.Err
 		})
-		if errors.Is(r.Err, ErrUnreachable) || errors.Is(r.Err, ErrBusy) || IsUnknown(r.Err) {
+		if errors.Is(r.Err, jobdata.ErrUnreachable) || errors.Is(r.Err, jobdata.ErrBusy) || store.IsUnknown(r.Err) {
 			outage = r.Err
 		}
 	}
 	return results
-}
-
-// changeOne is ChangeJobs for a single job.
-func (c *Client) changeOne(ctx context.Context, queue, id string, change bulkstore.Change) (State, error) {
-	r := c.ChangeJobs(ctx, queue, []string{id}, change)[0]
-	return r.State, r.Err
 }
 
 // changeHere is ChangeJobs within one queue. It does not look for jobs that an operator has moved to another
@@ -57,14 +49,14 @@ func (c *Client) changeHere(ctx context.Context, queue string, ids []string, cha
 	case store.ActionRemove:
 		return c.removeHere(ctx, queue, ids, change.Force)
 	case store.ActionReschedule:
-		results, _ := c.rescheduleHere(ctx, queue, ids, change.Due)
+		results, _ := c.rescheduleHere(ctx, queue, ids, change.Due, change.Spread)
 		return results
 	case store.ActionEdit:
-		return c.editHere(ctx, queue, ids, Edit{Payload: change.Payload, Kind: change.Kind, Priority: change.Priority, Queue: change.Queue})
+		return c.editHere(ctx, queue, ids, change)
 	case store.ActionRetry:
 		var results []bulkstore.Changed
-		for _, r := range c.retryHere(ctx, queue, ids, RetryOptions{Over: change.Due.Over, Priority: change.Priority, FromStart: change.FromStart}) {
-			results = append(results, bulkstore.Changed{Queue: queue, State: Dead, Err: r.Err})
+		for _, r := range c.retryHere(ctx, queue, ids, change) {
+			results = append(results, bulkstore.Changed{Queue: queue, State: jobdata.Dead, Err: r.Err})
 		}
 		return results
 	}
@@ -85,6 +77,17 @@ func (c *Client) checkJobs(ctx context.Context, queue string, ids []string) erro
 	return c.requireJobs(ctx, queue)
 }
 
+// requireJobs returns ErrNoJob for a queue that has no job at all.
+func (c *Client) requireJobs(ctx context.Context, queue string) error {
+	n, err := store.RepeatRead(ctx, c.Store, func() (int64, error) {
+		return c.Redis.HLen(ctx, c.Keys.Of(queue, "jobs")).Result()
+	})
+	if err == nil && n == 0 {
+		err = jobdata.ErrNoJob
+	}
+	return err
+}
+
 // byID describes an action on jobs of one queue.
 type byID struct {
 	op, queue string
@@ -94,7 +97,7 @@ type byID struct {
 	send func(ids []string) (string, error)
 
 	// read turns the letter of a job into the state that the action reports, or into the job's error.
-	read func(outcome byte) (State, error)
+	read func(outcome byte) (jobdata.State, error)
 }
 
 // run returns a result for each id. If a command fails, its error is the result of all jobs that have no outcome
@@ -105,13 +108,13 @@ func (a byID) run(ids []string, failure error) []bulkstore.Changed {
 		more, err := a.send(ids[len(outcomes):])
 		more, _, _ = strings.Cut(more, "L")
 		if err == nil && more == "" {
-			err = fmt.Errorf("%w: the outcomes of this turn are not kept", ErrUnknown)
+			err = fmt.Errorf("%w: the outcomes of this turn are not kept", jobdata.ErrUnknown)
 		}
 		outcomes, failure = outcomes+more, err
 	}
 	results := make([]bulkstore.Changed, len(ids))
 	for i, id := range ids {
-		state, err := State(""), failure
+		state, err := jobdata.State(""), failure
 		if i < len(outcomes) {
 			state, err = a.read(outcomes[i])
 		}
@@ -122,6 +125,10 @@ func (a byID) run(ids []string, failure error) []bulkstore.Changed {
 
 // The errors for the outcomes R and E, which have the same meaning in all scripts that change jobs by id.
 var (
-	errIsActive = fmt.Errorf("%w: the job is active", ErrWrongState)
-	errHasEnded = fmt.Errorf("%w: the job has ended", ErrWrongState)
+	errIsActive = fmt.Errorf("%w: the job is active", jobdata.ErrWrongState)
+	errHasEnded = fmt.Errorf("%w: the job has ended", jobdata.ErrWrongState)
 )
+
+// FormerStates maps the outcome letter that a script returns for a changed job to the state that the job had
+// before.
+var FormerStates = map[byte]jobdata.State{'W': jobdata.Waiting, 'D': jobdata.Delayed, 'A': jobdata.Active, 'X': jobdata.Dead, 'C': jobdata.Completed, 'K': jobdata.Cancelled}

@@ -1,4 +1,4 @@
-package queue
+package jobstore
 
 import (
 	"cmp"
@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -44,22 +45,19 @@ const (
 // takes the place of editor.send when an edit changes the queue. It returns an outcome letter for each id: the
 // letter of edit.lua, or I or U for a job that stays in the source because of a conflict in the target (see
 // taken).
-func (r *editor) move(ctx context.Context, from State, ids []string) (string, error) {
+func (r *Editor) move(ctx context.Context, from jobdata.State, ids []string) (string, error) {
 	taken, err := r.taken(ctx, ids)
 	if err != nil {
 		return "", err
 	}
-	jobs, err := r.derive(ctx, slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return taken[id] != 0 }))
-	if err == nil {
-		err = r.findRoom(ctx)
-	}
-	if err != nil {
+	if err := r.FindRoom(ctx); err != nil {
 		return "", err
 	}
+	jobs := slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return taken[id] != 0 })
 	token := rand.Text()
-	outcomes, err := r.do(ctx, r.queue, r.command(from, token, jobs))
+	outcomes, err := r.Park(ctx, from, token, jobs)
 	if err == nil && len(outcomes) != len(jobs) {
-		err = fmt.Errorf("%w: the outcomes of this turn are not kept", ErrUnknown)
+		err = fmt.Errorf("%w: the outcomes of this turn are not kept", jobdata.ErrUnknown)
 	}
 	if err != nil {
 		return "", err
@@ -82,14 +80,24 @@ func (r *editor) move(ctx context.Context, from State, ids []string) (string, er
 	return string(all), nil
 }
 
-// findRoom prepares the next transfer. It links the two queues, so that calls by id can follow the jobs, and
+// Park is step 1 of a transfer: it calls edit.lua, which parks the jobs under a token. It returns an outcome letter
+// for each id. If the edit names no new queue, token is "", and the call is the whole edit.
+func (r *Editor) Park(ctx context.Context, from jobdata.State, token string, ids []string) (string, error) {
+	jobs, err := r.derive(ctx, ids)
+	if err != nil {
+		return "", err
+	}
+	return r.do(ctx, r.queue, r.command(from, token, jobs))
+}
+
+// FindRoom prepares the next transfer. It links the two queues, so that calls by id can follow the jobs, and
 // sets r.room to the number of bytes that the transfer may use. A job is stored in both queues for a moment, so
-// findRoom returns ErrFull if Redis has no memory to spare.
-func (r *editor) findRoom(ctx context.Context) error {
-	free, err := r.client.store.Link(ctx, r.queue, r.edit.Queue)
+// FindRoom returns ErrFull if Redis has no memory to spare.
+func (r *Editor) FindRoom(ctx context.Context) error {
+	free, err := r.client.Link(ctx, r.queue, r.edit.Queue)
 	r.room = free - spareMemory
 	if err == nil && r.room <= 0 {
-		return fmt.Errorf("%w: a move needs more than %d KiB of free memory", ErrFull, spareMemory>>10)
+		return fmt.Errorf("%w: a move needs more than %d KiB of free memory", jobdata.ErrFull, spareMemory>>10)
 	}
 	return err
 }
@@ -99,7 +107,7 @@ func (r *editor) findRoom(ctx context.Context) error {
 //
 // The target would refuse these jobs anyway. But by then they would have been taken out of the source, and
 // would lose their places in that queue when they are put back.
-func (r *editor) taken(ctx context.Context, ids []string) (map[string]byte, error) {
+func (r *Editor) taken(ctx context.Context, ids []string) (map[string]byte, error) {
 	here, err := r.headers(ctx, r.queue, ids)
 	if err != nil {
 		return nil, err
@@ -124,8 +132,8 @@ func (r *editor) taken(ctx context.Context, ids []string) (map[string]byte, erro
 	if len(owners) == 0 {
 		return taken, nil
 	}
-	oldHolders, err1 := r.client.store.Keyholders(ctx, r.queue, oldKeys)
-	newHolders, err2 := r.client.store.Keyholders(ctx, r.edit.Queue, newKeys)
+	oldHolders, err1 := r.client.Keyholders(ctx, r.queue, oldKeys)
+	newHolders, err2 := r.client.Keyholders(ctx, r.edit.Queue, newKeys)
 	if err := cmp.Or(err1, err2); err != nil {
 		return nil, err
 	}
@@ -140,10 +148,10 @@ func (r *editor) taken(ctx context.Context, ids []string) (map[string]byte, erro
 	return taken, nil
 }
 
-// finishEarlier finishes the transfers between the two queues that other calls have left unfinished, for
+// FinishEarlier finishes the transfers between the two queues that other calls have left unfinished, for
 // example after a crash. Their jobs are parked, so a listing of the source would not find them. It returns the
 // jobs that have arrived in the target, so that the caller can count them as moved.
-func (r *editor) finishEarlier(ctx context.Context) (bulkstore.Ended, error) {
+func (r *Editor) FinishEarlier(ctx context.Context) (bulkstore.Ended, error) {
 	if r.edit.Queue == "" {
 		return bulkstore.Ended{}, nil
 	}
@@ -160,9 +168,9 @@ func (r *editor) finishEarlier(ctx context.Context) (bulkstore.Ended, error) {
 // at the first error.
 //
 // It goes on even if ctx ends, because parked jobs cannot run until their transfer is finished.
-func (r *editor) finish(ctx context.Context, source string, wanted func(store.Transfer) bool) (arrived bulkstore.Ended, refused []string, err error) {
+func (r *Editor) finish(ctx context.Context, source string, wanted func(store.Transfer) bool) (arrived bulkstore.Ended, refused []string, err error) {
 	ctx = context.WithoutCancel(ctx) // each step has its own timeout
-	all, err := r.client.store.Transfers(ctx, source)
+	all, err := r.client.Transfers(ctx, source)
 	for _, t := range all {
 		if err != nil || !wanted(t) {
 			continue
@@ -185,26 +193,25 @@ func (r *editor) finish(ctx context.Context, source string, wanted func(store.Tr
 	return arrived, refused, err
 }
 
-// deliver finishes one transfer that another call has begun. Other packages call it through
-// store.Store.Deliver.
+// deliver finishes one transfer that another call has begun.
 func (c *Client) deliver(ctx context.Context, t store.Transfer) ([]string, error) {
-	return c.newEditor(ctx, t.Source, Edit{Queue: t.Target}).deliver(ctx, t)
+	return c.NewEditor(ctx, t.Source, bulkstore.Change{Queue: t.Target}).deliver(ctx, t)
 }
 
 // deliver carries out steps 2 to 4 of a transfer: it stores the jobs in the target, deletes them from the
 // source, and cleans up the receipts. It returns the ids of the jobs that the target has refused.
-func (r *editor) deliver(ctx context.Context, t store.Transfer) (refused []string, _ error) {
+func (r *Editor) deliver(ctx context.Context, t store.Transfer) (refused []string, _ error) {
 	ids, outcomes, err := r.arrive(ctx, t)
 	if err != nil || len(ids) == 0 {
 		return nil, err
 	}
-	if _, err := r.do(ctx, t.Source, sender.Command{Script: store.DepartScript, Args: append([]any{t.Token, outcomes}, anys(ids)...)}); err != nil {
+	if _, err := r.do(ctx, t.Source, sender.Command{Script: store.DepartScript, Args: append([]any{t.Token, outcomes}, store.Args(ids)...)}); err != nil {
 		return nil, err
 	}
-	endReceipts := r.client.store.ShortenReceipts
-	isShortOfMemory := r.room > 0 && r.room < shortMemory // room is 0 if findRoom has not measured it
+	endReceipts := r.client.ShortenReceipts
+	isShortOfMemory := r.room > 0 && r.room < shortMemory // room is 0 if FindRoom has not measured it
 	if isShortOfMemory {
-		endReceipts = r.client.store.DropReceipts
+		endReceipts = r.client.DropReceipts
 	}
 	// The jobs have been moved, so an error is ignored. It only leaves a few bytes until the queue is removed.
 	_ = endReceipts(ctx, t.Target, t.Receipts(ids, outcomes))
@@ -223,9 +230,9 @@ func (r *editor) deliver(ctx context.Context, t store.Transfer) (refused []strin
 // The outcome "L" means that receipts were deleted in the target after the jobs had been read. Another caller
 // may then have finished this transfer without leaving a trace, so arrive reads the jobs again, in order not to
 // store a job twice.
-func (r *editor) arrive(ctx context.Context, t store.Transfer) (ids []string, outcomes string, _ error) {
-	s := r.client.store
-	t.KeepAfterEnd = r.client.call.KeepAfterEnd && len(t.Jobs) == 1 // a larger transfer is left over from a bulk move
+func (r *Editor) arrive(ctx context.Context, t store.Transfer) (ids []string, outcomes string, _ error) {
+	s := r.client.Store
+	t.KeepAfterEnd = r.edit.KeepAfterEnd && len(t.Jobs) == 1 // a larger transfer is left over from a bulk move
 	for range maxReads {
 		args, ids, err := s.ArriveArgs(ctx, t)
 		if err != nil || len(ids) == 0 {
@@ -240,7 +247,7 @@ func (r *editor) arrive(ctx context.Context, t store.Transfer) (ids []string, ou
 			return ids, outcomes, err
 		}
 	}
-	return nil, "", fmt.Errorf("%w: the new queue has not taken the jobs", ErrUnknown)
+	return nil, "", fmt.Errorf("%w: the new queue has not taken the jobs", jobdata.ErrUnknown)
 }
 
 // do sends one step of a transfer to a queue. If that queue's Redis has a replica, do waits until the replica
@@ -249,7 +256,7 @@ func (r *editor) arrive(ctx context.Context, t store.Transfer) (ids []string, ou
 //
 // If the replica does not answer in time, the step still counts as done, and later steps do not wait for this
 // queue's replica.
-func (r *editor) do(ctx context.Context, queue string, m sender.Command) (string, error) {
+func (r *Editor) do(ctx context.Context, queue string, m sender.Command) (string, error) {
 	m.Replicas = r.replicas[queue]
 	outcomes, err := r.client.sender.Do(ctx, queue, m)
 	if _, isLate := errors.AsType[*store.UnconfirmedError](err); isLate {
@@ -267,14 +274,44 @@ func (u *unfinishedMove) Error() string {
 	return "the move is not finished, so repeat it: " + u.cause.Error()
 }
 
-func (u *unfinishedMove) Unwrap() []error { return []error{ErrUnknown, u.cause} }
+func (u *unfinishedMove) Unwrap() []error { return []error{jobdata.ErrUnknown, u.cause} }
 
-// requireNoTransfer returns ErrWrongState if jobs are being moved to a queue. Such a queue must not be removed,
-// because that would delete the receipts that keep these jobs from being stored twice.
-func (c *Client) requireNoTransfer(ctx context.Context, queue string) error {
-	found, err := c.store.TransfersTo(ctx, queue)
-	if len(found) > 0 {
-		return fmt.Errorf("%w: jobs of queue %s are on their way to it", ErrWrongState, found[0].Source)
+// FinishTransfers finishes the transfers out of a queue and into it. Call it before an action on all jobs of
+// the queue, because the action would miss the jobs that are parked between two queues.
+func (c *Client) FinishTransfers(ctx context.Context, queue string) error {
+	_, sources, err := c.Links(ctx, queue)
+	if err != nil {
+		return err
+	}
+	return c.finish(ctx, append(sources, queue), func(t store.Transfer) bool { return t.Source == queue || t.Target == queue })
+}
+
+// FinishAbandoned finishes the transfers out of a queue that began at least age ago, and returns them. The
+// sweeper calls it, because the jobs would stay parked if the program that began the transfer has crashed. A
+// start that lies as far in the future counts too, as after Redis's clock was set back.
+func (c *Client) FinishAbandoned(ctx context.Context, queue string, age time.Duration) (finished []store.Transfer, _ error) {
+	now, err := c.NowOf(ctx, queue)
+	if err != nil {
+		return nil, err
+	}
+	err = c.finish(ctx, []string{queue}, func(t store.Transfer) bool {
+		isOld := now.Sub(t.Began).Abs() >= age
+		if isOld {
+			finished = append(finished, t)
+		}
+		return isOld
+	})
+	return finished, err
+}
+
+// finish runs steps 2 to 4 for each transfer out of the queues sources that wanted selects. It stops at the
+// first error.
+func (c *Client) finish(ctx context.Context, sources []string, wanted func(store.Transfer) bool) error {
+	all, err := c.TransfersOf(ctx, sources)
+	for _, t := range all {
+		if err == nil && wanted(t) {
+			_, err = c.deliver(ctx, t)
+		}
 	}
 	return err
 }
