@@ -12,7 +12,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/history"
 	"github.com/kelpiehq/kelpie/chaos/life"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/logstore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -38,7 +38,7 @@ func (r *run) judge(t *testing.T, settled bool) string {
 	model := life.New(r.plan.workers)
 	var text strings.Builder
 	for _, q := range []string{life.Cluster, queue.DefaultQueue} {
-		entries, err := store.Of(space).ReadLog(context.Background(), q, 0, 100_000)
+		entries, err := logstore.Of(space).ReadLog(context.Background(), q, 0, 100_000)
 		if err != nil {
 			r.violated("the log cannot be read: %v", err)
 			return ""
@@ -60,7 +60,7 @@ func (r *run) judge(t *testing.T, settled bool) string {
 	return text.String()
 }
 
-func asStep(q string, e store.LogEntry) history.Step {
+func asStep(q string, e logstore.LogEntry) history.Step {
 	s := history.Step{Queue: q, Index: e.Index, US: e.At.UnixMicro(), Script: e.Script, Who: e.Who, Turn: e.Turn, Epoch: e.Epoch}
 	for _, m := range e.Moves {
 		s.Moves = append(s.Moves, history.Move{
@@ -72,7 +72,7 @@ func asStep(q string, e store.LogEntry) history.Step {
 }
 
 // honest: what a settlement says is what a handler with that fence did.
-func (r *run) honest(e store.LogEntry) {
+func (r *run) honest(e logstore.LogEntry) {
 	r.work.Lock() // handlers that ignore their end may outlive their nodes
 	defer r.work.Unlock()
 	said := map[string]string{"C": "ok", "R": "fail panic", "D": "fail panic discard", "S": "snooze"}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/logstore"
 )
 
 func (s *space) wantFull(o JobOptions) {
@@ -29,7 +30,7 @@ func TestACapacityCountsOpenJobs(t *testing.T) {
 		s.add(JobOptions{Priority: Priority(0)})
 		last := s.add(JobOptions{})
 		s.wantFull(JobOptions{})
-		s.ok(errors.Join(s.c.store.KeepLog(s.ctx, q, true), s.c.store.KeepLog(s.ctx, q, false))) // the short path reads its field
+		s.ok(errors.Join(logstore.Of(s.c.store).KeepLog(s.ctx, q, true), logstore.Of(s.c.store).KeepLog(s.ctx, q, false))) // the short path reads its field
 		for _, o := range []JobOptions{{}, {Delay: time.Hour}, {Priority: Priority(9)}, {ID: "a"}, {Unique: "a"}, {Group: "a"}, {Await: true}} {
 			s.wantFull(o)
 		}

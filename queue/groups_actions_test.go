@@ -8,8 +8,8 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
+	"github.com/kelpiehq/kelpie/internal/store/logstore"
 )
 
 // actions has each step of the model of groups as often as it should happen in a hundred.
@@ -229,7 +229,7 @@ func (m *groupModel) edit() {
 		return
 	}
 	state, class := j.state, j.class
-	m.follow(func(*groupedJob, store.LogMove) {
+	m.follow(func(*groupedJob, logstore.LogMove) {
 		if isReranked {
 			j.state, j.group.turn = Delayed, 0 // it loses its place
 		}
@@ -255,7 +255,7 @@ func (m *groupModel) clean() {
 	m.fetch(m.nodes[1], jobrun.Fetch{}) // a head stays one until an exchange has seen it dead
 	m.dropDead(m.term, 0)
 	m.needCheck = true
-	m.follow(func(j *groupedJob, _ store.LogMove) {
+	m.follow(func(j *groupedJob, _ logstore.LogMove) {
 		obey(m.mode == modeMixed || j.group.head != j, "order: the head %v is dropped", j)
 	})
 	for _, j := range m.in(nil, Dead) {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/queuestore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
@@ -33,9 +33,9 @@ func (s *space) sortIntoGroups() {
 	}
 }
 
-func (s *space) largest(part string, most int) []store.RankedGroup {
+func (s *space) largest(part string, most int) []queuestore.RankedGroup {
 	s.t.Helper()
-	groups, _, err := s.c.store.LargestGroups(s.ctx, q, part, most)
+	groups, _, err := queuestore.Of(s.c.store).LargestGroups(s.ctx, q, part, most)
 	s.ok(err)
 	return groups
 }
@@ -82,7 +82,7 @@ func TestTheLargestOfThousandsOfGroupsAreExact(t *testing.T) {
 		for _, part := range []string{"", "NANT-1", "77"} {
 			var got, want []int
 			for i, n := range sizes {
-				if store.GroupMatches(fmt.Sprint("tenant-", i), part) {
+				if queuestore.GroupMatches(fmt.Sprint("tenant-", i), part) {
 					want = append(want, -n)
 				}
 			}

@@ -17,6 +17,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/logstore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
@@ -134,7 +135,7 @@ func (m *groupModel) wait(d time.Duration) {
 // how full a bucket is.
 func (m *groupModel) setUp() {
 	m.ok(m.c.store.Register(m.ctx, q))
-	m.ok(m.c.store.KeepLog(m.ctx, q, true))
+	m.ok(logstore.Of(m.c.store).KeepLog(m.ctx, q, true))
 	m.term = m.epoch("sweeper")
 	for _, id := range []string{"old", "a", "b"} { // the first one is old in modeMixed, in modeBeside, and with every other seed in modeExact
 		m.nodes = append(m.nodes, &modelNode{Session: m.session(id)})
@@ -172,8 +173,8 @@ func (m *groupModel) beginPlain() {
 }
 
 // follow reads the log. visit sees each move of a job before it counts.
-func (m *groupModel) follow(visit func(*groupedJob, store.LogMove)) {
-	entries, err := m.c.store.ReadLog(m.ctx, q, m.logRead, 1000)
+func (m *groupModel) follow(visit func(*groupedJob, logstore.LogMove)) {
+	entries, err := logstore.Of(m.c.store).ReadLog(m.ctx, q, m.logRead, 1000)
 	m.ok(err)
 	m.logRead += int64(len(entries))
 	for _, e := range entries {
@@ -215,7 +216,7 @@ func (m *groupModel) fetch(n *modelNode, x jobrun.Fetch) *jobrun.FetchReply {
 		}
 	}
 	grouped, left, claims := reply.Again > 0, maps.Clone(x.Kinds), reply.Claims
-	m.follow(func(j *groupedJob, move store.LogMove) {
+	m.follow(func(j *groupedJob, move logstore.LogMove) {
 		if move.From != Waiting {
 			return
 		}

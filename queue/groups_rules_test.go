@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/logstore"
 )
 
 // groupRules says which job may start, by the rules of docs/reference/group-rules.md. It learns from the log where
@@ -263,7 +263,7 @@ func (r *groupRules) take(j *groupedJob) {
 }
 
 // move follows a job to its next state.
-func (r *groupRules) move(j *groupedJob, m store.LogMove) {
+func (r *groupRules) move(j *groupedJob, m logstore.LogMove) {
 	g, from := j.group, j.state
 	j.state = m.To
 	switch {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/logstore"
 )
 
 func TestEverySettingIsStoredShownAndRemovedWithItsQueue(t *testing.T) {
@@ -34,7 +35,7 @@ func TestEverySettingIsStoredShownAndRemovedWithItsQueue(t *testing.T) {
 
 func TestCapacityAndDeadLimitAreCheckedAndACapacityIsLogged(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
-		s.ok(errors.Join(s.c.CreateQueue(s.ctx, "new"), s.c.store.KeepLog(s.ctx, "new", true)))
+		s.ok(errors.Join(s.c.CreateQueue(s.ctx, "new"), logstore.Of(s.c.store).KeepLog(s.ctx, "new", true)))
 		s.ok(errors.Join(s.c.SetLimits(s.ctx, "new", Limits{Capacity: new(MaxLimit)}), s.c.SetLimits(s.ctx, "new", Limits{DeadLimit: new(5)})))
 		for _, err := range []error{s.c.SetLimits(s.ctx, "new", Limits{Capacity: new(MaxLimit + 1)}), s.c.SetLimits(s.ctx, "new", Limits{DeadLimit: new(-1)}), s.c.ResetLimits(s.ctx, "new", "size")} {
 			if !errors.Is(err, ErrBadInput) {
@@ -46,13 +47,13 @@ func TestCapacityAndDeadLimitAreCheckedAndACapacityIsLogged(t *testing.T) {
 			t.Errorf("capacity %d, dead limit %d", q.Capacity, q.DeadLimit)
 		}
 		s.ok(s.c.SetLimits(s.ctx, "new", Limits{Capacity: new(0)}))
-		entries, err := s.c.store.ReadLog(s.ctx, "new", 0, 10)
+		entries, err := logstore.Of(s.c.store).ReadLog(s.ctx, "new", 0, 10)
 		s.ok(err)
-		var moves []store.LogMove
+		var moves []logstore.LogMove
 		for _, e := range entries {
 			moves = append(moves, e.Moves...)
 		}
-		if want := []store.LogMove{{What: "capacity", Max: MaxLimit}, {What: "capacity"}}; !slices.Equal(moves, want) {
+		if want := []logstore.LogMove{{What: "capacity", Max: MaxLimit}, {What: "capacity"}}; !slices.Equal(moves, want) {
 			t.Errorf("the log has %+v, want %+v", moves, want)
 		}
 	})

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/logstore"
 )
 
 // replay knows of a queue only what its log says, from where it began to read.
@@ -29,7 +30,7 @@ type replay struct {
 func (a *machine) log(t *rapid.T) {
 	on := a.replay == nil
 	for _, queue := range []string{q, jobdata.SharedName} {
-		a.s.ok(a.s.c.store.KeepLog(a.s.ctx, queue, on))
+		a.s.ok(logstore.Of(a.s.c.store).KeepLog(a.s.ctx, queue, on))
 	}
 	if a.replay = nil; on {
 		a.replay = newReplay(t, a.s)
@@ -85,7 +86,7 @@ func readPlaces(t *rapid.T, s *space) *replay {
 // follow reads what is new in the log and compares the replay with Redis.
 func (r *replay) follow(t *rapid.T, s *space) {
 	for queue, next := range r.next {
-		entries, err := s.c.store.ReadLog(s.ctx, queue, next, 100)
+		entries, err := logstore.Of(s.c.store).ReadLog(s.ctx, queue, next, 100)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -108,7 +109,7 @@ func (r *replay) follow(t *rapid.T, s *space) {
 
 // sender checks turns and epochs. The mark of a gone session stands where its
 // last turn stood: it may settle in any order. A long poll has no turn.
-func (r *replay) sender(t *rapid.T, e store.LogEntry) {
+func (r *replay) sender(t *rapid.T, e logstore.LogEntry) {
 	if len(e.Moves) > 0 && e.Moves[0].What == "join" {
 		delete(r.turns, e.Who)
 	}
@@ -121,9 +122,9 @@ func (r *replay) sender(t *rapid.T, e store.LogEntry) {
 	r.turns[e.Who], r.epoch = max(r.turns[e.Who], e.Turn), max(r.epoch, e.Epoch)
 }
 
-func polled(e store.LogEntry) bool { return e.Script == "exchange" && e.Turn == 0 }
+func polled(e logstore.LogEntry) bool { return e.Script == "exchange" && e.Turn == 0 }
 
-func (r *replay) apply(t *rapid.T, e store.LogEntry, m store.LogMove) {
+func (r *replay) apply(t *rapid.T, e logstore.LogEntry, m logstore.LogMove) {
 	switch m.What {
 	case "join", "exists", "full", "stale", "raise", "mark", "pause", "resume", "limit", "capacity", "key", "duplicate", "release":
 		return
@@ -153,7 +154,7 @@ func (r *replay) apply(t *rapid.T, e store.LogEntry, m store.LogMove) {
 }
 
 // move takes a job to its new place.
-func (r *replay) move(m store.LogMove) {
+func (r *replay) move(m logstore.LogMove) {
 	delete(r.token, m.ID)
 	switch m.What {
 	case "settle", "reclaim", "spentout", "revive", "arrive":

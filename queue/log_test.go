@@ -11,6 +11,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/logstore"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 )
 
@@ -21,7 +22,7 @@ var instants = regexp.MustCompile(`\b17\d{11,14}\b`)
 func (s *space) told(queue string) string {
 	s.t.Helper()
 	key := s.c.store.Keys.Of(queue, "log")
-	entries, err := s.c.store.ReadLog(s.ctx, queue, 0, 1000)
+	entries, err := logstore.Of(s.c.store).ReadLog(s.ctx, queue, 0, 1000)
 	s.ok(err)
 	s.ok(s.rdb.Del(s.ctx, key).Err())
 	var out []string
@@ -50,7 +51,7 @@ func (s *space) wantTold(queue, what, want string) {
 
 func TestTheLogSaysWhatWasStoredAndMoved(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
-		s.ok(s.c.store.KeepLog(s.ctx, q, true))
+		s.ok(logstore.Of(s.c.store).KeepLog(s.ctx, q, true))
 		s.c.EnqueueMany(s.ctx, []Request{
 			{Kind: "k", JobOptions: JobOptions{Queue: q, ID: "-", MaxAttempts: 3}},
 			{Kind: "k", JobOptions: JobOptions{Queue: q, ID: "b", MaxAttempts: 4, Delay: time.Second}},
@@ -91,7 +92,7 @@ func TestTheLogSaysHowAttemptsEnd(t *testing.T) {
 		id := s.add(JobOptions{})
 		got := s.claim(n, 8)
 		s.ok(s.rdb.SAdd(s.ctx, s.key("cancels"), "f").Err())
-		s.ok(s.c.store.KeepLog(s.ctx, q, true)) // in the middle
+		s.ok(logstore.Of(s.c.store).KeepLog(s.ctx, q, true)) // in the middle
 		again := got[5].Settle("n", errBroke)
 		again.Again()
 		s.settle(n, got[0].Settle("n", nil), got[1].Settle("n", RetryIn(time.Second, errBroke)), got[2].Settle("n", Discard(errBroke)),
@@ -115,7 +116,7 @@ func TestTheLogSaysHowAttemptsEnd(t *testing.T) {
 
 func TestTheLogSaysWhatTheSweeperDoes(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
-		s.ok(s.c.store.KeepLog(s.ctx, q, true))
+		s.ok(logstore.Of(s.c.store).KeepLog(s.ctx, q, true))
 		n, epoch := s.session("n-1"), s.epoch("n-9")
 		s.add(JobOptions{ID: "last", MaxAttempts: 1})
 		s.adds("first", "second", "marked", "lost")
@@ -156,7 +157,7 @@ func TestTheLogSaysWhatTheSweeperDoes(t *testing.T) {
 
 func TestTheLogSaysWhatAClaimDidNotTake(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
-		s.ok(s.c.store.KeepLog(s.ctx, q, true))
+		s.ok(logstore.Of(s.c.store).KeepLog(s.ctx, q, true))
 		s.adds("lost", "spent", "risky", "riskier")
 		s.ok(s.rdb.HSet(s.ctx, s.key("tries"), "spent", "25 1 0 25", "risky", "2 2 0 2", "riskier", "2 2 0 2").Err())
 		s.ok(s.rdb.HDel(s.ctx, s.key("jobs"), "lost").Err())
@@ -169,7 +170,7 @@ func TestTheLogSaysWhatAClaimDidNotTake(t *testing.T) {
 
 func TestTheLogOfTheSpaceSaysWhoDied(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
-		s.ok(s.c.store.KeepLog(s.ctx, jobdata.SharedName, true))
+		s.ok(logstore.Of(s.c.store).KeepLog(s.ctx, jobdata.SharedName, true))
 		s.beat(store.Heartbeat{Session: "n-1"})
 		s.beat(store.Heartbeat{Session: "n-2"})
 		s.wantTold(jobdata.SharedName, "a beat", "")
@@ -188,25 +189,25 @@ func TestTheLogOfTheSpaceSaysWhoDied(t *testing.T) {
 func TestALogIsOnlyWrittenWhileItIsKept(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		s.adds("a")
-		s.ok(s.c.store.KeepLog(s.ctx, q, true))
+		s.ok(logstore.Of(s.c.store).KeepLog(s.ctx, q, true))
 		s.adds("b")
-		s.ok(s.c.store.KeepLog(s.ctx, q, false))
+		s.ok(logstore.Of(s.c.store).KeepLog(s.ctx, q, false))
 		s.adds("c")
-		entries, err := s.c.store.ReadLog(s.ctx, q, 0, 10)
+		entries, err := logstore.Of(s.c.store).ReadLog(s.ctx, q, 0, 10)
 		if err != nil || len(entries) != 1 || entries[0].Moves[0].ID != "b" {
 			t.Errorf("the log has %+v, %v", entries, err)
 		}
-		if none, err := s.c.store.ReadLog(s.ctx, q, 1, 10); err != nil || len(none) != 0 {
+		if none, err := logstore.Of(s.c.store).ReadLog(s.ctx, q, 1, 10); err != nil || len(none) != 0 {
 			t.Errorf("behind its end: %+v, %v", none, err)
 		}
 		s.ok(s.rdb.RPush(s.ctx, s.key("log"), "what is this").Err())
-		if some, err := s.c.store.ReadLog(s.ctx, q, 0, 10); len(some) != 1 || err == nil || !strings.Contains(err.Error(), "entry 1") {
+		if some, err := logstore.Of(s.c.store).ReadLog(s.ctx, q, 0, 10); len(some) != 1 || err == nil || !strings.Contains(err.Error(), "entry 1") {
 			t.Errorf("with a foreign entry: %+v, %v", some, err)
 		}
-		if err := s.c.store.KeepLog(s.ctx, "a b", true); !errors.Is(err, ErrBadInput) {
+		if err := logstore.Of(s.c.store).KeepLog(s.ctx, "a b", true); !errors.Is(err, ErrBadInput) {
 			t.Errorf("KeepLog of a bad name: %v", err)
 		}
-		if _, err := s.c.store.ReadLog(s.ctx, q, -1, 10); !errors.Is(err, ErrBadInput) {
+		if _, err := logstore.Of(s.c.store).ReadLog(s.ctx, q, -1, 10); !errors.Is(err, ErrBadInput) {
 			t.Errorf("ReadLog from -1 on: %v", err)
 		}
 	})

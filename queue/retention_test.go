@@ -9,6 +9,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/logstore"
 )
 
 // wantKept completes a job, which must be the next one, and checks that it is kept with its payload.
@@ -68,7 +69,7 @@ func TestTheRetentionOfAQueueOutlastsOtherSettingsAndEndsWithZero(t *testing.T) 
 		n, before := s.session("n-1"), s.add(JobOptions{})
 		s.ok(errors.Join(s.c.SetLimits(s.ctx, q, Limits{Capacity: new(9)}), s.c.SetRetention(s.ctx, q, week), s.c.SetLimits(s.ctx, q, Limits{Capacity: new(0)})))
 		first := s.add(JobOptions{})
-		s.ok(errors.Join(s.c.store.KeepLog(s.ctx, q, true), s.c.store.KeepLog(s.ctx, q, false)))
+		s.ok(errors.Join(logstore.Of(s.c.store).KeepLog(s.ctx, q, true), logstore.Of(s.c.store).KeepLog(s.ctx, q, false)))
 		second := s.add(JobOptions{})
 		s.ok(errors.Join(s.c.SetLimits(s.ctx, q, Limits{Capacity: new(4)}), s.c.SetRetention(s.ctx, q, 0)))
 		after := s.add(JobOptions{})

@@ -67,7 +67,7 @@ func (c *Client) search(ctx context.Context, queue string, f *Filter, pages iter
 			for rest := p.ids; len(rest) > 0; {
 				time.Sleep(pause) // leaves Redis to others for as long as the last step took
 				began := time.Now()
-				read, hits, err := c.store.Search(ctx, queue, f.Payload, f.Meta, idsOf(rest[:min(len(rest), size)]))
+				read, hits, err := c.jobs.Search(ctx, queue, f.Payload, f.Meta, idsOf(rest[:min(len(rest), size)]))
 				if err == nil && f.onSearched != nil {
 					f.onSearched(read)
 				}

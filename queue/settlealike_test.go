@@ -8,6 +8,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/logstore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
@@ -29,7 +30,7 @@ func TestAlikeResultsOfAPullWorkerAreSettledLikeAllOthers(t *testing.T) {
 				s := newSpace(t, sharedRedis(t), "redis-server", editScripts(t, []scriptEdit{{"exchange", "if settle_alike then", condition + " "}}))
 				*senderID(s.c) = "client"
 				w := &twin{space: s, node: s.session("n-1")}
-				w.ok(w.c.store.KeepLog(w.ctx, q, true))
+				w.ok(logstore.Of(w.c.store).KeepLog(w.ctx, q, true))
 				for i := range jobs {
 					w.enqueueKeyed(fmt.Sprint("k", i), JobOptions{Queue: q})
 				}

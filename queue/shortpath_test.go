@@ -17,6 +17,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/logstore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
@@ -150,7 +151,7 @@ func TestShortPathsDoWhatTheLongOnesDo(t *testing.T) {
 		short, long, logs := newTwin(t, true), newTwin(t, false), rapid.Bool().Draw(rt, "log")
 		for _, w := range []*twin{short, long} {
 			defer w.rdb.Close()
-			w.ok(w.c.store.KeepLog(w.ctx, q, logs))
+			w.ok(logstore.Of(w.c.store).KeepLog(w.ctx, q, logs))
 			w.enqueue("a", JobOptions{Queue: q})
 			w.claim(w.node, 0) // only a known session may poll
 		}
@@ -259,7 +260,7 @@ func TestAShortPathFailsBeforeItsFirstWriteOrNotAtAll(t *testing.T) {
 	for name, tt := range shortCalls {
 		for _, key := range queueKeys {
 			s := newSpace(t, sharedRedis(t), "redis-server", nil)
-			s.ok(s.c.store.KeepLog(s.ctx, q, true))
+			s.ok(logstore.Of(s.c.store).KeepLog(s.ctx, q, true))
 			call := tt.prepare(s, s.afterOneJob())
 			s.ok(s.rdb.Set(s.ctx, s.key(key), "foreign", 0).Err())
 			before := s.snapshot()

@@ -11,6 +11,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/rules/joboutput"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/logstore"
 	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 	"github.com/kelpiehq/kelpie/internal/store/sender"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
@@ -140,8 +141,8 @@ var callOrder = []string{"report", "appendoutput", "enqueue", "revive", "resched
 func (s *space) furnish() (epoch int64, lock string, got []*jobrun.Claim) {
 	s.t.Helper()
 	n := s.session("n-1")
-	s.ok(s.c.store.KeepLog(s.ctx, q, true))
-	s.ok(s.c.store.KeepLog(s.ctx, jobdata.SharedName, true))
+	s.ok(logstore.Of(s.c.store).KeepLog(s.ctx, q, true))
+	s.ok(logstore.Of(s.c.store).KeepLog(s.ctx, jobdata.SharedName, true))
 	epoch = s.epoch("n-1")
 	lock = s.rdb.Get(s.ctx, s.c.store.SweeperKey()).Val()
 	s.beat(store.Heartbeat{Session: "n-1", Info: []byte("{}")})

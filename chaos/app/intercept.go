@@ -11,6 +11,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/internal/overlap"
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/logstore"
 )
 
 // The user's application tells the run nothing about itself, so the run learns what it needs from the commands that
@@ -138,7 +139,7 @@ func (r *run) keepLog(ctx context.Context, name queueName) (*queueLog, error) {
 		return q, nil
 	}
 	q = &queueLog{queueName: name, store: store.New(r.rdb, name.prefix), asked: map[string]bool{}}
-	if err := q.store.KeepLog(ctx, name.name, true); err != nil {
+	if err := logstore.Of(q.store).KeepLog(ctx, name.name, true); err != nil {
 		return nil, err
 	}
 	r.mu.Lock()

@@ -14,6 +14,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/life"
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/logstore"
 )
 
 // A run must know at each moment which jobs are active, which still wait, and how each attempt ended. It gets that
@@ -95,7 +96,7 @@ func newJobLog(pairs *overlap.Pairer) *jobLog {
 var lossRules = []string{life.Phantom, life.Settlement, life.Final, life.Repair}
 
 // apply follows one entry of the log of q.
-func (l *jobLog) apply(q *queueLog, e store.LogEntry) {
+func (l *jobLog) apply(q *queueLog, e logstore.LogEntry) {
 	name := q.prefix + ":" + q.name
 	for _, v := range l.model.Apply(history.StepOf(name, 0, e)) {
 		if slices.Contains(lossRules, v.Rule) {
@@ -125,7 +126,7 @@ func (l *jobLog) apply(q *queueLog, e store.LogEntry) {
 	}
 }
 
-func (l *jobLog) move(j *job, m store.LogMove, at time.Time) {
+func (l *jobLog) move(j *job, m logstore.LogMove, at time.Time) {
 	j.died = m.To == jobdata.Dead || j.died && m.What != history.Revive && m.What != history.Redo
 	switch {
 	case m.What == history.Claim:
@@ -192,7 +193,7 @@ func (r *run) readLogs(ctx context.Context) error {
 	r.mu.Unlock()
 	for _, q := range queues {
 		for more := true; more; {
-			entries, err := q.store.ReadLog(ctx, q.name, q.next, page)
+			entries, err := logstore.Of(q.store).ReadLog(ctx, q.name, q.next, page)
 			if err != nil {
 				return fmt.Errorf("the Redis of the run: %w", err)
 			}

@@ -19,6 +19,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/logstore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -103,7 +104,7 @@ func (c *collecting) steps() []Step {
 func keepLogs(t *testing.T, space *queue.Client, queues ...string) {
 	t.Helper()
 	for _, q := range queues {
-		if err := store.Of(space).KeepLog(t.Context(), q, true); err != nil {
+		if err := logstore.Of(space).KeepLog(t.Context(), q, true); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -280,10 +281,10 @@ type fakeLog struct {
 	kept    int
 }
 
-func (f *fakeLog) ReadLog(_ context.Context, _ string, from int64, most int) (out []store.LogEntry, err error) {
+func (f *fakeLog) ReadLog(_ context.Context, _ string, from int64, most int) (out []logstore.LogEntry, err error) {
 	f.reads++
 	for i := from; f.away == nil && i < int64(len(f.entries)) && len(out) < most; i++ {
-		out = append(out, store.LogEntry{Index: i, Script: f.entries[i], Raw: f.entries[i]})
+		out = append(out, logstore.LogEntry{Index: i, Script: f.entries[i], Raw: f.entries[i]})
 	}
 	return out, f.away
 }
@@ -471,7 +472,7 @@ func TestAFileThatCannotBeWrittenEndsTheTail(t *testing.T) {
 
 func TestAStepHasAllThatTheEntryHas(t *testing.T) {
 	t.Parallel()
-	e := store.LogEntry{Index: 4, Script: "exchange", Who: "n1-x", Turn: 5, Epoch: 6, Moves: []store.LogMove{{
+	e := logstore.LogEntry{Index: 4, Script: "exchange", Who: "n1-x", Turn: 5, Epoch: 6, Moves: []logstore.LogMove{{
 		What: "settle", ID: "j", From: "active", To: "delayed", Fence: 1, Session: "s", Shown: 2, Verb: "R", Again: true,
 		Due: 3, Until: 4, Spent: 5, Max: 6,
 	}}}

@@ -14,6 +14,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/logstore"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -212,7 +213,7 @@ func TestWhatTheScriptsDoIsALife(t *testing.T) {
 			d := &driver{t: t, rand: rand.New(rand.NewPCG(seed, 2)), rdb: rdb, space: space,
 				sessions: make([]*jobrun.Session, 3), claims: map[string][]*jobrun.Claim{}}
 			for _, q := range []string{"q", Cluster} {
-				d.must(store.Of(space).KeepLog(t.Context(), q, true))
+				d.must(logstore.Of(space).KeepLog(t.Context(), q, true))
 			}
 			for i := range d.sessions {
 				d.join(i)
@@ -273,7 +274,7 @@ func (d *driver) judge() {
 
 // log reads a whole log as a history has it.
 func (d *driver) log(name string) (steps []history.Step) {
-	entries, err := store.Of(d.space).ReadLog(d.t.Context(), name, 0, 100_000)
+	entries, err := logstore.Of(d.space).ReadLog(d.t.Context(), name, 0, 100_000)
 	d.must(err)
 	for _, e := range entries {
 		s := history.Step{Queue: name, Index: e.Index, US: e.At.UnixMicro(), Script: e.Script, Who: e.Who, Turn: e.Turn, Epoch: e.Epoch}

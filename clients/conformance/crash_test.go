@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/logstore"
 	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
@@ -131,7 +132,7 @@ func TestTenThousandJobsSurviveFaults(t *testing.T) {
 	all := installed()
 	c := &crowd{site: newSite(t, ownCluster(t), all[0])}
 	c.check(store.Of(c.cluster.client).Register(c.Context(), c.queue))
-	c.check(store.Of(c.cluster.client).KeepLog(c.Context(), c.queue, true))
+	c.check(logstore.Of(c.cluster.client).KeepLog(c.Context(), c.queue, true))
 	for _, l := range all {
 		c.clients = append(c.clients, c.in(l).client(object{"request_ms": nil}))
 		c.workers = append(c.workers, c.in(l).defaultWorker(crowdSlots))
@@ -202,7 +203,7 @@ func (c *crowd) judge() {
 
 // completions reads from the log of the queue under which fences each job was completed.
 func (c *crowd) completions() map[string][]int64 {
-	log, err := store.Of(c.cluster.client).ReadLog(c.Context(), c.queue, 0, 1<<20)
+	log, err := logstore.Of(c.cluster.client).ReadLog(c.Context(), c.queue, 0, 1<<20)
 	c.check(err)
 	fences := map[string][]int64{}
 	for _, entry := range log {

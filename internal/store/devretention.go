@@ -7,18 +7,18 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
-// devRetention is a field of the shared meta and of a queue's meta. Only "kelpie dev" sets it. It
+// DevRetentionField is a field of the shared meta and of a queue's meta. Only "kelpie dev" sets it. It
 // works like the default retention of a queue that has none. It is no setting, so it neither
 // overrides a declared limit nor appears as one.
 //
 // A job gets its retention when it is enqueued. So a producer copies the field to a queue before
 // its first job there: see AdmitQueue.
-const devRetention = "dev_retention"
+const DevRetentionField = "dev_retention"
 
 // SetDevRetention makes all queues keep their finished jobs for d, including queues that are created later.
 // It works like a default retention for queues that have none. Only "kelpie dev" uses it.
 func (c *Store) SetDevRetention(ctx context.Context, d time.Duration) error {
-	err := c.Force(ctx, func(pipe Pipe) { pipe.HSet(ctx, c.Keys.Shared("meta"), devRetention, jobdata.Millis(d)) })
+	err := c.Force(ctx, func(pipe Pipe) { pipe.HSet(ctx, c.Keys.Shared("meta"), DevRetentionField, jobdata.Millis(d)) })
 	if err != nil {
 		return WrapError("keep finished jobs", err)
 	}
@@ -35,7 +35,7 @@ func (c *Store) SetDevRetention(ctx context.Context, d time.Duration) error {
 // knows that it must read a retention: see MODE_RETENTION in lua/prelude.lua.
 func (c *Store) copyDevRetention(ctx context.Context, queue string, ms int64) error {
 	meta := c.Keys.Of(queue, "meta")
-	old, err := c.Redis.HMGet(ctx, meta, devRetention, "log").Result()
+	old, err := c.Redis.HMGet(ctx, meta, DevRetentionField, "log").Result()
 	if err != nil || old[0] != nil && (old[1] == "1" || old[1] == "r") {
 		return Wrap("keep finished jobs", queue, "", err)
 	}
@@ -43,5 +43,5 @@ func (c *Store) copyDevRetention(ctx context.Context, queue string, ms int64) er
 	if old[1] == "1" {
 		mode = "1"
 	}
-	return Wrap("keep finished jobs", queue, "", c.Force(ctx, func(pipe Pipe) { pipe.HSet(ctx, meta, devRetention, ms, "log", mode) }))
+	return Wrap("keep finished jobs", queue, "", c.Force(ctx, func(pipe Pipe) { pipe.HSet(ctx, meta, DevRetentionField, ms, "log", mode) }))
 }

@@ -15,6 +15,13 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
 )
 
+// Limits of a search. Redis serves nobody else during a step.
+const (
+	SearchJobs    = 500       // of a step
+	SearchBytes   = 256 << 10 // of a step
+	MaxSearchText = 256       // bytes; the worst case of a step grows with it
+)
+
 // SortedSets are the states that are stored as sorted sets. active is a hash. Most waiting
 // jobs are in the list fifo, which has no lookup by id.
 var SortedSets = []string{"waiting", "delayed", "dead", "completed", "cancelled"}

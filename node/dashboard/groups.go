@@ -13,6 +13,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/queuestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -42,7 +43,7 @@ type groupsView struct {
 }
 
 type groupRow struct {
-	store.RankedGroup
+	queuestore.RankedGroup
 	Limits  string
 	HasOwn  bool // a value differs from the default
 	Stopped bool // it can be resumed
@@ -54,8 +55,8 @@ type groupRow struct {
 func (r *request) groups(q *overview.Queue) groupsView {
 	part := r.value("q")
 	key := q.Name + " " + part
-	found, err := readSoon(r, "group search "+key, func(ctx context.Context, c *queue.Client) (store.GroupSearch, error) {
-		return store.Of(c).SearchGroups(ctx, q.Name, part, groupsShown)
+	found, err := readSoon(r, "group search "+key, func(ctx context.Context, c *queue.Client) (queuestore.GroupSearch, error) {
+		return queuestore.Of(c).SearchGroups(ctx, q.Name, part, groupsShown)
 	})
 	var v groupsView
 	if err == nil {
@@ -80,7 +81,7 @@ func readSoon[T any](r *request, key string, read func(context.Context, *queue.C
 
 // readGroups reads the groups that a search has found. It adds blocked and paused groups however small they are,
 // because they wait for an operator.
-func readGroups(ctx context.Context, s *store.Store, q queue.QueueInfo, part string, found store.GroupSearch) (groupsView, error) {
+func readGroups(ctx context.Context, s *store.Store, q queue.QueueInfo, part string, found queuestore.GroupSearch) (groupsView, error) {
 	names := slices.Clone(found.Names)
 	for state, count := range map[queue.GroupState]int64{queue.GroupBlocked: q.BlockedGroups, queue.GroupPaused: q.PausedGroups} {
 		if !found.Partial || count == 0 {
@@ -92,16 +93,16 @@ func readGroups(ctx context.Context, s *store.Store, q queue.QueueInfo, part str
 		}
 		names = append(names, view.Map(stopped, func(g queue.GroupInfo) string { return g.Name })...)
 	}
-	all, err := s.RankGroups(ctx, q.Name, part, names)
+	all, err := queuestore.Of(s).RankGroups(ctx, q.Name, part, names)
 	if err != nil {
 		return groupsView{}, err
 	}
-	blocked := where(all, func(g store.RankedGroup) bool { return g.State == queue.GroupBlocked })
-	others := where(all, func(g store.RankedGroup) bool { return g.State != queue.GroupBlocked })
+	blocked := where(all, func(g queuestore.RankedGroup) bool { return g.State == queue.GroupBlocked })
+	others := where(all, func(g queuestore.RankedGroup) bool { return g.State != queue.GroupBlocked })
 	largest := firstOf(others, groupsShown)
-	paused := where(others[len(largest):], func(g store.RankedGroup) bool { return g.State == queue.GroupPaused })
+	paused := where(others[len(largest):], func(g queuestore.RankedGroup) bool { return g.State == queue.GroupPaused })
 	v := groupsView{Matches: len(all), Partial: found.Partial}
-	v.Rows = view.Map(slices.Concat(firstOf(blocked, groupsShown), largest, firstOf(paused, groupsShown)), func(g store.RankedGroup) groupRow {
+	v.Rows = view.Map(slices.Concat(firstOf(blocked, groupsShown), largest, firstOf(paused, groupsShown)), func(g queuestore.RankedGroup) groupRow {
 		return groupRow{g, limitsText(int64(g.Limit), g.Rate, g.Weight), hasOwnValues(q, g.GroupInfo), !g.PausedAt.IsZero() || g.State == queue.GroupHeld}
 	})
 	v.Unsorted, err = s.Unsorted(ctx, q.Name)
@@ -122,7 +123,7 @@ func (r *request) findGroups(text string) ([]searchResult, error) {
 	var found, missed []searchResult
 	for _, q := range queues {
 		search := func(part string) string { return link(queueURL(q.Name), "q", part) + "#groups" }
-		groups, more, err := store.Of(r.client).LargestGroups(ctx, q.Name, text, groupsFound)
+		groups, more, err := queuestore.Of(r.client).LargestGroups(ctx, q.Name, text, groupsFound)
 		if err != nil {
 			missed = append(missed, searchResult{"Groups", "Groups of " + q.Name, "not searched yet; the page of the queue searches them", search(text)})
 			continue

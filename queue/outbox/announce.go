@@ -7,12 +7,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 )
 
 // announce stores the relay's Info in Redis every 10 s, until ctx ends. If all relays of an outbox stop, its rows
 // silently stop becoming jobs. The dashboard and "kelpie top" notice that by the age of the last report (see
-// store.OutboxReport).
+// nodestore.OutboxReport).
 //
 // A relay also works if its Redis user may not write the report. It then logs a warning, and tries again only once
 // an hour.
@@ -22,7 +22,7 @@ func (r *Relay) announce(ctx context.Context) {
 		info := r.Info()
 		text, _ := json.Marshal(info) // plain fields: cannot fail
 		limited, cancel := context.WithTimeout(ctx, countEvery)
-		err := store.Of(r.client).ReportOutbox(limited, strings.ToValidUTF8(info.Name, "?"), host, text)
+		err := nodestore.Of(r.client).ReportOutbox(limited, strings.ToValidUTF8(info.Name, "?"), host, text)
 		cancel()
 		pause := countEvery
 		if err != nil && strings.Contains(err.Error(), "permission") {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/logstore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -56,7 +57,7 @@ func (w *world) finishMoves() {
 }
 
 // leave follows a job out of its queue.
-func (w *world) leave(q string, m store.LogMove) {
+func (w *world) leave(q string, m logstore.LogMove) {
 	j := w.byID[q+m.ID]
 	w.log("  leave %v", j)
 	w.obey(j.flow == nil && j.Order == "", "order: %v leaves its queue, and with it its flow or order", j)
@@ -66,7 +67,7 @@ func (w *world) leave(q string, m store.LogMove) {
 }
 
 // arrive follows a job into the other queue, or back into its own if the script is depart.
-func (w *world) arrive(q, script string, m store.LogMove) {
+func (w *world) arrive(q, script string, m logstore.LogMove) {
 	source := otherThan(q)
 	if script == store.DepartScript.Name {
 		source = q

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/logstore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -101,7 +102,7 @@ func (w *world) follow() {
 		if _, changed := w.changed.LoadAndDelete(q); !changed {
 			continue
 		}
-		entries, err := store.Of(w.client).ReadLog(ctx, q, w.logRead[q], 1<<20)
+		entries, err := logstore.Of(w.client).ReadLog(ctx, q, w.logRead[q], 1<<20)
 		w.ok(err)
 		w.logRead[q] += int64(len(entries))
 		for _, e := range entries {
@@ -120,7 +121,7 @@ func (w *world) follow() {
 }
 
 // identify finds the job whose payload Redis has just stored.
-func (w *world) identify(q string, m store.LogMove) *job {
+func (w *world) identify(q string, m logstore.LogMove) *job {
 	body, err := w.redis.HGet(ctx, store.Of(w.client).Keys.Of(q, "jobs"), m.ID).Result()
 	w.ok(err)
 	number, err := strconv.Atoi(body[strings.LastIndex(body, "\n")+1:])
@@ -141,7 +142,7 @@ func (w *world) identify(q string, m store.LogMove) *job {
 	return j
 }
 
-func (w *world) apply(q string, m store.LogMove) {
+func (w *world) apply(q string, m logstore.LogMove) {
 	j := w.byID[q+m.ID]
 	if m.What == "store" || m.What == "replace" {
 		j = w.identify(q, m)

@@ -23,6 +23,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/logstore"
 	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
@@ -97,7 +98,7 @@ func newWorld(t *testing.T, seed int) *world {
 	w.pass(0)
 	w.ok(store.Of(w.client).Register(ctx, queues...))
 	for _, q := range queues {
-		w.ok(store.Of(w.client).KeepLog(ctx, q, true))
+		w.ok(logstore.Of(w.client).KeepLog(ctx, q, true))
 	}
 	w.restartRelay()
 	w.newSession()

@@ -41,7 +41,7 @@ var bans = []ban{
 // it uses nothing of the others. Go itself keeps package store from importing them, since each imports store. Two
 // packages there are no features: any may use sender, and jobstore builds on sender and bulkstore.
 // Package sender is not listed, because it serves no single feature: any of them may send its commands through it.
-var storeFeatures = []string{"breakerstore", "bulkstore", "deadstore", "historystore", "nodestore", "queuestore", "redisurl", "releasestore", "schedulestore", "sweepstore", "webstore"}
+var storeFeatures = []string{"breakerstore", "bulkstore", "deadstore", "historystore", "logstore", "nodestore", "queuestore", "redisurl", "releasestore", "schedulestore", "sweepstore", "webstore"}
 
 // storeFeatureOf returns the entry of storeFeatures that contains pkg, or "".
 func storeFeatureOf(pkg string) string {

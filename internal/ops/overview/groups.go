@@ -10,7 +10,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/queuestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -77,8 +77,8 @@ func (r *reader) readGroups(ctx context.Context) (bool, error) {
 		f.busiest, f.busiestActive, err = r.store.BusiestGroup(ctx, next.Name)
 	}
 	if pilesUp := v.waitsLong || v.outgrows; pilesUp && err == nil {
-		var sampled []store.RankedGroup
-		if sampled, err = r.store.RankGroups(ctx, next.Name, "", nil); len(sampled) > 0 {
+		var sampled []queuestore.RankedGroup
+		if sampled, err = queuestore.Of(r.store).RankGroups(ctx, next.Name, "", nil); len(sampled) > 0 {
 			f.largest, f.largestWaiting = sampled[0].Name, sampled[0].Backlog()
 		}
 	}

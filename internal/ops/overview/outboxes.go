@@ -137,7 +137,7 @@ func (r *reader) readOutboxes(ctx context.Context) (bool, error) {
 	if !due(&r.outboxesDue, 10*time.Second) {
 		return false, nil
 	}
-	all, err := r.store.OutboxReports(ctx)
+	all, err := nodestore.Of(r.store).OutboxReports(ctx)
 	if err == nil {
 		r.known.outboxReports = all
 	}

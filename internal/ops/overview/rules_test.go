@@ -106,7 +106,7 @@ func (s *scene) relay(reports ...nodestore.OutboxInfo) {
 
 // reported adds a stored report about that outbox.
 func (s *scene) reported(ago time.Duration, info string) {
-	s.outboxReports = map[string]store.OutboxReport{"postgres://db:5432/shop": {At: noon.Add(-ago), Info: []byte(info)}}
+	s.outboxReports = map[string]nodestore.OutboxReport{"postgres://db:5432/shop": {At: noon.Add(-ago), Info: []byte(info)}}
 }
 
 var ruleCases = map[string]struct {

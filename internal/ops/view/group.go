@@ -3,7 +3,7 @@ package view
 import (
 	"fmt"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/queuestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -43,7 +43,7 @@ func NewGroup(g queue.GroupInfo) Group {
 }
 
 // NewRankedGroup returns the JSON of a group in a list of the largest groups.
-func NewRankedGroup(g store.RankedGroup) Group {
+func NewRankedGroup(g queuestore.RankedGroup) Group {
 	v := NewGroup(g.GroupInfo)
 	v.Unsorted = g.Unsorted
 	return v

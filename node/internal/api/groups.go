@@ -11,6 +11,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/queuestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -85,8 +86,8 @@ func pageOfGroups(c *call) (groupList, error) {
 }
 
 func checkLargest(text string) error {
-	if n, err := strconv.Atoi(text); err != nil || n < 1 || n > store.MaxGroupMatches {
-		return fmt.Errorf("must be 1 to %d", store.MaxGroupMatches)
+	if n, err := strconv.Atoi(text); err != nil || n < 1 || n > queuestore.MaxGroupMatches {
+		return fmt.Errorf("must be 1 to %d", queuestore.MaxGroupMatches)
 	}
 	return nil
 }
@@ -95,8 +96,8 @@ func largestGroups(c *call) (groupList, error) {
 	if c.query.Get("cursor") != "" {
 		return groupList{}, badField("query.cursor", "cursor: give it without largest and name, whose answer has only one page")
 	}
-	most := cmp.Or(int(jobdata.ParseInt(c.query.Get("largest"))), store.DefaultLargestGroups)
-	groups, more, err := store.Of(c.client).LargestGroups(c.ctx, c.queue(), c.query.Get("name"), most)
+	most := cmp.Or(int(jobdata.ParseInt(c.query.Get("largest"))), queuestore.DefaultLargestGroups)
+	groups, more, err := queuestore.Of(c.client).LargestGroups(c.ctx, c.queue(), c.query.Get("name"), most)
 	return groupList{Groups: view.Map(groups, view.NewRankedGroup), More: more}, err
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/outboxcmd"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/kelpiehq/kelpie/queue/outbox"
 )
@@ -167,7 +168,7 @@ func aRelayWithoutANodeReportsToTheOverview(f *fixture) {
 	f.insert(`{"timeout":30}`)
 	f.failsWith(queue.ErrBadInput)
 	f.background(f.relay.Run)
-	redistest.Eventually(f, "the relay has stored its report", func() bool { return len(must(store.Of(f.client).OutboxReports(f.ctx))) == 1 })
+	redistest.Eventually(f, "the relay has stored its report", func() bool { return len(must(nodestore.Of(f.client).OutboxReports(f.ctx))) == 1 })
 	s, err := overview.Read(f.ctx, f.client, time.Minute)
 	f.ok(err)
 	f.fails(fmt.Errorf("%+v", s.Problems), "Outbox "+f.table.Name+" has 1 bad row.")

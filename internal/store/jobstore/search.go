@@ -1,4 +1,4 @@
-package store
+package jobstore
 
 import (
 	"context"
@@ -7,32 +7,26 @@ import (
 	"strings"
 
 	"github.com/kelpiehq/kelpie/internal/jobdata"
-)
-
-// Limits of a search. Redis serves nobody else during a step.
-const (
-	SearchJobs    = 500       // of a step
-	SearchBytes   = 256 << 10 // of a step
-	MaxSearchText = 256       // bytes; the worst case of a step grows with it
+	"github.com/kelpiehq/kelpie/internal/store"
 )
 
 // Search is one step of a search. It reads jobs from the start of ids, at least one, and returns their
 // number in read. hits are the indices in ids of the jobs whose payload contains text, and whose header
 // contains the MetaMark of each pair of meta. The caller must still compare the metadata of these jobs.
-func (c *Store) Search(ctx context.Context, queue, text string, meta jobdata.Meta, ids []string) (read int, hits []int, err error) {
+func (c *Client) Search(ctx context.Context, queue, text string, meta jobdata.Meta, ids []string) (read int, hits []int, err error) {
 	var marks []string
 	for key, value := range jobdata.MetaPairs(meta) {
 		marks = append(marks, jobdata.MetaMark(key, value))
 	}
-	ids = ids[:min(len(ids), SearchJobs)]
+	ids = ids[:min(len(ids), store.SearchJobs)]
 	texts := jobdata.Spellings(text)
-	budget := SearchBytes / len(texts) // each spelling reads the payloads again
+	budget := store.SearchBytes / len(texts) // each spelling reads the payloads again
 	texts = append(texts, "", "")
 	args := append(make([]any, 0, 6+len(ids)), text, strings.Join(marks, " "), budget, jobdata.EscapeFor(text), texts[1], texts[2])
 	for _, id := range ids {
 		args = append(args, id)
 	}
-	r, err := c.Run(ctx, SearchScript, queue, args...)
+	r, err := c.Run(ctx, store.SearchScript, queue, args...)
 	if err != nil {
 		return 0, nil, err
 	}

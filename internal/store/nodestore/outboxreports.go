@@ -1,9 +1,11 @@
-package store
+package nodestore
 
 import (
 	"context"
 	"encoding/json"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/store"
 )
 
 // OutboxReport is the latest status that any relay of an outbox has stored. It stays in Redis after the
@@ -15,20 +17,20 @@ type OutboxReport struct {
 }
 
 // ReportOutbox replaces the report of an outbox.
-func (c *Store) ReportOutbox(ctx context.Context, name, host string, info json.RawMessage) error {
+func (c Store) ReportOutbox(ctx context.Context, name, host string, info json.RawMessage) error {
 	now, err := c.Now(ctx)
 	if err != nil {
 		return err
 	}
 	text, err := json.Marshal(OutboxReport{now, host, info})
 	if err == nil {
-		err = c.Force(ctx, func(pipe Pipe) { pipe.HSet(ctx, c.Keys.Shared("outboxes"), name, text) })
+		err = c.Force(ctx, func(pipe store.Pipe) { pipe.HSet(ctx, c.Keys.Shared("outboxes"), name, text) })
 	}
-	return Wrap("report an outbox", "", "", err)
+	return store.Wrap("report an outbox", "", "", err)
 }
 
 // OutboxReports returns the reports by the names of their outboxes, with one command.
-func (c *Store) OutboxReports(ctx context.Context) (map[string]OutboxReport, error) {
+func (c Store) OutboxReports(ctx context.Context) (map[string]OutboxReport, error) {
 	texts, err := c.Redis.HGetAll(ctx, c.Keys.Shared("outboxes")).Result()
 	all := map[string]OutboxReport{}
 	for name, text := range texts {
@@ -37,5 +39,5 @@ func (c *Store) OutboxReports(ctx context.Context) (map[string]OutboxReport, err
 			all[name] = r
 		}
 	}
-	return all, Wrap("read the reports of outboxes", "", "", err)
+	return all, store.Wrap("read the reports of outboxes", "", "", err)
 }

@@ -1,4 +1,4 @@
-package store
+package queuestore
 
 import (
 	"cmp"
@@ -9,6 +9,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
+	"github.com/kelpiehq/kelpie/internal/store"
 )
 
 // This file finds the largest groups of a queue, and groups by a part of their name. Redis keeps no index for
@@ -50,7 +51,7 @@ func GroupMatches(name, part string) bool {
 
 // LargestGroups returns the groups with the most waiting jobs among those whose name contains part, in the order
 // of RankGroups. most limits their number, and more reports that further groups match.
-func (c *Store) LargestGroups(ctx context.Context, queue, part string, most int) (groups []RankedGroup, more bool, err error) {
+func (c Store) LargestGroups(ctx context.Context, queue, part string, most int) (groups []RankedGroup, more bool, err error) {
 	found, err := c.SearchGroups(ctx, queue, part, most)
 	if err != nil {
 		return nil, false, err
@@ -62,13 +63,13 @@ func (c *Store) LargestGroups(ctx context.Context, queue, part string, most int)
 // SearchGroups finds the groups whose name contains part, ignoring case. If they are too many, the result still has
 // the largest ones, as many as most says, and the group whose whole name is part. With 100,000 groups the search
 // makes 50 to 200 calls of a few milliseconds each.
-func (c *Store) SearchGroups(ctx context.Context, queue, part string, most int) (GroupSearch, error) {
+func (c Store) SearchGroups(ctx context.Context, queue, part string, most int) (GroupSearch, error) {
 	if part != "" && jobdata.CheckGroup(part) != nil { // no name can contain it
 		return GroupSearch{}, nil
 	}
 	names, err := c.matchingGroups(ctx, queue, part)
 	if err != nil || len(names) <= MaxGroupMatches {
-		return GroupSearch{Names: names}, Wrap("list groups", queue, "", err)
+		return GroupSearch{Names: names}, store.Wrap("list groups", queue, "", err)
 	}
 	largest, err := c.largestLanes(ctx, queue, part, most)
 	if len(largest) < most { // groups that have only active jobs or settings fill the list
@@ -81,11 +82,11 @@ func (c *Store) SearchGroups(ctx context.Context, queue, part string, most int) 
 			largest = append(largest, part)
 		}
 	}
-	return GroupSearch{Names: largest, Partial: true}, Wrap("list groups", queue, "", err)
+	return GroupSearch{Names: largest, Partial: true}, store.Wrap("list groups", queue, "", err)
 }
 
 // matchingGroups returns the sorted names that contain part. It stops when it has more than MaxGroupMatches.
-func (c *Store) matchingGroups(ctx context.Context, queue, part string) ([]string, error) {
+func (c Store) matchingGroups(ctx context.Context, queue, part string) ([]string, error) {
 	names, pattern := map[string]bool{}, patternContaining(part)
 	for cursor := uint64(0); ; {
 		fields, next, err := rediscluster.Whole(c.Redis).HScan(ctx, c.Keys.Of(queue, "groups"), cursor, pattern, fieldsPerScan).Result()
@@ -123,10 +124,10 @@ func patternContaining(part string) string {
 }
 
 // largestLanes returns the names of the groups with the most sorted jobs, among those whose name contains part.
-func (c *Store) largestLanes(ctx context.Context, queue, part string, most int) ([]string, error) {
+func (c Store) largestLanes(ctx context.Context, queue, part string, most int) ([]string, error) {
 	var largest []jobdata.GroupInfo
 	for lane, floor := int64(0), int64(0); ; {
-		r, err := c.Run(ctx, LargestLanesScript, queue, lane, floor, strings.ToLower(part))
+		r, err := c.Run(ctx, store.LargestLanesScript, queue, lane, floor, strings.ToLower(part))
 		if err != nil {
 			return nil, err
 		}
@@ -152,7 +153,7 @@ func (c *Store) largestLanes(ctx context.Context, queue, part string, most int) 
 // RankGroups reads the named groups, and those that a quick sample finds. The sample finds a group that has most of
 // the queue's waiting jobs, also while these are unsorted. Only groups whose name contains part are returned. The
 // group whose whole name is part comes first, and then the groups with the most waiting jobs.
-func (c *Store) RankGroups(ctx context.Context, queue, part string, names []string) ([]RankedGroup, error) {
+func (c Store) RankGroups(ctx context.Context, queue, part string, names []string) ([]RankedGroup, error) {
 	sampled, err := c.sampleGroups(ctx, queue)
 	if err != nil {
 		return nil, err
@@ -178,10 +179,10 @@ func (c *Store) RankGroups(ctx context.Context, queue, part string, names []stri
 }
 
 // sampleGroups returns the groups that may have a large share of the waiting jobs, each with RankedGroup.Unsorted.
-func (c *Store) sampleGroups(ctx context.Context, queue string) (map[string]int64, error) {
-	r, err := c.Run(ctx, SampleGroupsScript, queue, inboxSample)
+func (c Store) sampleGroups(ctx context.Context, queue string) (map[string]int64, error) {
+	r, err := c.Run(ctx, store.SampleGroupsScript, queue, inboxSample)
 	if err != nil {
-		return nil, Wrap("read groups", queue, "", err)
+		return nil, store.Wrap("read groups", queue, "", err)
 	}
 	unsorted, inbox, read := map[string]int64{}, r.Int(3), r.Int(4)
 	if middle := r.Str(2); middle != "" {

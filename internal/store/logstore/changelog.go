@@ -1,4 +1,4 @@
-package store
+package logstore
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/store"
 )
 
 // LogEntry records the changes of one script call to a queue, or to the sessions and the
@@ -110,20 +111,20 @@ var logForms = map[string]logForm{
 // KeepLog turns the log of a queue on or off, starting with the next script call. The name
 // "cluster" selects the log of sessions and epochs. Each entry is self-contained, and a log
 // stays readable when it is off. Use it only in tests and chaos runs: nothing trims it.
-func (c *Store) KeepLog(ctx context.Context, queue string, on bool) error {
+func (c Store) KeepLog(ctx context.Context, queue string, on bool) error {
 	if err := checkLog(queue); err != nil {
 		return err
 	}
 	meta := c.Keys.Of(queue, "meta")
 	if on {
-		return Wrap("keep log", queue, "", c.Redis.HSet(ctx, meta, "log", "1").Err())
+		return store.Wrap("keep log", queue, "", c.Redis.HSet(ctx, meta, "log", "1").Err())
 	}
-	for _, mark := range [][2]string{{"retention", "r"}, {devRetention, "r"}, {"capacity", "0"}} { // see configure.lua
+	for _, mark := range [][2]string{{"retention", "r"}, {store.DevRetentionField, "r"}, {"capacity", "0"}} { // see configure.lua
 		if c.Redis.HExists(ctx, meta, mark[0]).Val() {
-			return Wrap("keep log", queue, "", c.Redis.HSet(ctx, meta, "log", mark[1]).Err())
+			return store.Wrap("keep log", queue, "", c.Redis.HSet(ctx, meta, "log", mark[1]).Err())
 		}
 	}
-	return Wrap("keep log", queue, "", c.Redis.HDel(ctx, meta, "log").Err())
+	return store.Wrap("keep log", queue, "", c.Redis.HDel(ctx, meta, "log").Err())
 }
 
 func checkLog(queue string) error {
@@ -135,7 +136,7 @@ func checkLog(queue string) error {
 
 // ReadLog returns up to most entries, starting at index from. queue is as for KeepLog. At an
 // unreadable entry it returns the entries so far and an error with the index.
-func (c *Store) ReadLog(ctx context.Context, queue string, from int64, most int) ([]LogEntry, error) {
+func (c Store) ReadLog(ctx context.Context, queue string, from int64, most int) ([]LogEntry, error) {
 	if err := checkLog(queue); err != nil {
 		return nil, err
 	}
@@ -144,13 +145,13 @@ func (c *Store) ReadLog(ctx context.Context, queue string, from int64, most int)
 	}
 	texts, err := c.Redis.LRange(ctx, c.Keys.Of(queue, "log"), from, from+int64(most)-1).Result()
 	if err != nil {
-		return nil, Wrap("read log", queue, "", err)
+		return nil, store.Wrap("read log", queue, "", err)
 	}
 	entries := make([]LogEntry, 0, len(texts))
 	for i, text := range texts {
 		e, err := parseEntry(text)
 		if err != nil {
-			return entries, Wrap("read log", queue, "", fmt.Errorf("entry %d: %w", from+int64(i), err))
+			return entries, store.Wrap("read log", queue, "", fmt.Errorf("entry %d: %w", from+int64(i), err))
 		}
 		e.Index = from + int64(i)
 		entries = append(entries, e)

@@ -1,4 +1,4 @@
-package store
+package logstore
 
 import (
 	"reflect"
@@ -7,7 +7,10 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/store"
 )
+
+var noon = time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 
 func TestEntriesOfTheLogAreReadWhole(t *testing.T) {
 	t.Parallel()
@@ -34,8 +37,8 @@ func TestEntriesOfTheLogAreReadWhole(t *testing.T) {
 
 func TestScriptsAreKnownByTheirHash(t *testing.T) {
 	t.Parallel()
-	names := Scripts()
-	if len(names) != len(AllScripts())+1 || names[ForcedEnqueueScript.Lua().Hash()] != "enqueue" || names[ExchangeScript.Lua().Hash()] != "exchange" {
+	names := store.Scripts()
+	if len(names) != len(store.AllScripts())+1 || names[store.ForcedEnqueueScript.Lua().Hash()] != "enqueue" || names[store.ExchangeScript.Lua().Hash()] != "exchange" {
 		t.Errorf("Scripts are %v", names)
 	}
 }
