@@ -135,3 +135,11 @@ test("a worker names a kind that waits in its queue", { skip }, async (t) => {
     await worker.close();
   }
 });
+
+test("clear also forgets a job that was moved to another queue", async () => {
+  const kelpie = new TestKelpie();
+  const job = await kelpie.enqueue("send", {});
+  await job.edit({ queue: "other" });
+  kelpie.clear();
+  await assert.rejects(job.edit({ priority: 1 }), JobGone);
+});

@@ -93,6 +93,7 @@ export class Memory {
 
   clear(): void {
     this.#entries.clear();
+    this.#moved.clear();
     this.flows.clear();
     this.#keys.clear();
     this.#rows.clear();
