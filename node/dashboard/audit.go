@@ -82,6 +82,9 @@ func (r *request) finishAction(err error, address string) error {
 	if err != nil {
 		return err
 	}
+	if len(r.recorded) == 0 { // for example, another operator has just ended the same silence
+		return r.done(address, "Nothing was left to change.")
+	}
 	return r.done(address, "%s", sentence(auditText(r.recorded[0])))
 }
 

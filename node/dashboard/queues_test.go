@@ -11,6 +11,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
 	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/historystore"
 	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
@@ -61,6 +62,20 @@ func TestTheOverviewNamesAndSilencesProblems(t *testing.T) {
 	c.until("/needs", "Silenced by all")
 	c.post("/unsilence?key=unserved:mail").want(200)
 	c.until("/", "Nobody can run")
+}
+
+// The page acts on a snapshot, which can still show a silence that has ended.
+func TestEndingASilenceThatHasJustEndedSucceeds(t *testing.T) {
+	t.Parallel()
+	c := newSite(t).start("n1")
+	c.put(2, "mail", "echo", "")
+	c.until("/", "Nobody can run")
+	c.post("/silence?key=unserved:mail").confirm("for", "2h").want(200)
+	c.until("/", "1 silenced problem")
+	if !must(admin.Operator{Client: c.jobs}.Unsilence(t.Context(), "mail", "unserved:mail")) {
+		t.Fatal("the problem was not silenced")
+	}
+	c.post("/unsilence?key=unserved:mail").want(200)
 }
 
 func TestALossOfDataShowsUntilItIsSilenced(t *testing.T) {
