@@ -3,6 +3,7 @@ package jobdata
 import (
 	"fmt"
 	"strings"
+	"unicode/utf8"
 )
 
 // DefaultQueue is the queue of a job that does not name a queue.
@@ -56,10 +57,13 @@ func CheckID(id string) error {
 
 // Shorten cuts s after n bytes and appends "...", if s is longer than that.
 func Shorten(s string, n int) string {
-	if len(s) > n {
-		return s[:n] + "..."
+	if len(s) <= n {
+		return s
 	}
-	return s
+	for n > 0 && !utf8.RuneStart(s[n]) { // never cut a character in half
+		n--
+	}
+	return s[:n] + "..."
 }
 
 // JobRef names a job.
