@@ -10,6 +10,10 @@ import (
 	"time"
 )
 
+// A job whose attempt has failed must not run again at once, because the cause, such as a server that is down,
+// usually lasts for a while. Its Backoff says how long the job waits, and how that wait grows with each failure.
+// The backoff is stored in the job's header, so that any node which runs the job follows the same rule.
+
 // MaxDelay is the longest delay of a job.
 const MaxDelay = 100 * 365 * 24 * time.Hour
 
@@ -28,21 +32,22 @@ const (
 var GrowthNames = []string{"quadratic", "exponential", "constant"}
 
 // Backoff sets how long a job waits after a failed attempt before it is retried. The zero value waits 1, 4, 9, ...
-// seconds. Kelpie adds a random jitter of up to 10 %, so that jobs which failed together do not run again
-// together. Claim.Settle computes the delay.
+// seconds. Kelpie adds a random jitter of up to 10 %, so that jobs which failed together do not run again together.
 type Backoff struct {
 	Growth Growth        // how the delay grows with each attempt; default Quadratic
 	Base   time.Duration // the delay after the first attempt; default 1 s
 	Max    time.Duration // the longest delay, including jitter; the default and the upper limit are 24 h
 }
 
+// MaxBackoff is the default of Backoff.Max, and the upper limit of both Base and Max.
 const MaxBackoff = 24 * time.Hour
 
+// FillBackoff returns b with each zero field replaced by its default.
 func FillBackoff(b Backoff) Backoff {
 	return Backoff{cmp.Or(b.Growth, Quadratic), cmp.Or(b.Base, time.Second), cmp.Or(b.Max, MaxBackoff)}
 }
 
-// CheckBackoff names the first invalid field.
+// CheckBackoff returns an ErrBadInput that names the first invalid field of b, or nil.
 func CheckBackoff(b Backoff) error {
 	b = FillBackoff(b)
 	switch {
@@ -73,7 +78,7 @@ func (b Backoff) Delay(spent int) time.Duration {
 	return b.Max
 }
 
-// JitteredDelay returns Delay and up to 10 % more, at most Max.
+// JitteredDelay returns b.Delay plus a random jitter of up to 10 %. The sum never exceeds b.Max.
 func JitteredDelay(b Backoff, spent int) time.Duration {
 	d := b.Delay(spent)
 	return min(d+rand.N(d/10+1), FillBackoff(b).Max)
@@ -88,14 +93,16 @@ func (b Backoff) String() string {
 	return b.text()
 }
 
+// IsDefaultBackoff reports whether b gives the same delays as the zero value, even if its fields are set.
 func IsDefaultBackoff(b Backoff) bool { return FillBackoff(b) == FillBackoff(Backoff{}) }
 
-// text is String, but also for the default backoff.
+// text is like String, but also writes out the default backoff.
 func (b Backoff) text() string {
 	b = FillBackoff(b)
 	return fmt.Sprintf("%s%d,%d", b.Growth, Millis(b.Base), Millis(b.Max))
 }
 
+// parseBackoff is the inverse of Backoff.String.
 func parseBackoff(s string) (Backoff, error) {
 	if s == "" {
 		return Backoff{}, nil

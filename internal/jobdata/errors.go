@@ -5,8 +5,14 @@ import (
 	"strings"
 )
 
+// A caller whose call has failed must decide what to do next: correct its input, try again later, or find out
+// whether the call took effect after all. These errors tell the cases apart. They are defined in this package so
+// that every layer, from the calls to Redis up to package queue, returns the same values. OpError adds the
+// operation, the queue and the job to such an error.
+
 // The errors that calls return. Test for them with errors.Is, because they are usually wrapped in an error that
-// names the job, the queue or the field.
+// names the job, the queue or the field. IsUnknown, which some of the comments mention, is in the packages store
+// and queue.
 var (
 	// ErrBadInput means that an argument or a field is invalid. Nothing was sent to Redis.
 	ErrBadInput = errors.New("bad input")
@@ -90,8 +96,8 @@ var (
 // BadInput, wrapped with %w, marks an error as ErrBadInput without changing its text.
 var BadInput error = Silent(ErrBadInput)
 
-// Silent returns an error with an empty text that errors.Is matches with err. Wrap it with %w to give an error a
-// kind without making its text longer.
+// Silent returns an error that has an empty text, and that errors.Is matches with err. Wrap it with %w to make
+// another error match err without making its text longer.
 func Silent(err error) error { return silent{err} }
 
 type silent struct{ error }
@@ -117,9 +123,9 @@ func (e *OpError) Error() string {
 	return s + ": " + e.Err.Error()
 }
 
-// plain words the error for a person. The name of the operation, such as "describe", is Kelpie's own and helps only
-// in a log. So the text begins with the job or the queue. An operation without a queue names its own subject, as in
-// "read flow order-17", and stays.
+// plain words the error for a person. The name of an operation, such as "describe", is internal and helps only in a
+// log, so the text begins with the job or the queue instead. If the error has neither, the operation stays, because
+// it then names its own subject, as in "read flow order-17".
 func (e *OpError) plain() string {
 	cause := strings.TrimPrefix(e.Err.Error(), ErrWrongState.Error()+": ") // the reason behind it says more
 	switch {

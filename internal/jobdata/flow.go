@@ -6,6 +6,11 @@ import (
 	"strings"
 )
 
+// A flow is a graph of steps, and each step runs as ordinary jobs. The node that claims such a job must learn from
+// the job alone to which flow it belongs, and what it may do there. So the job's id contains the uid of its flow,
+// and its header contains a FlowMark. A handler can also add jobs to a step. These are stored with the outcome of
+// its attempt, and ParseAdds reads them back.
+
 // FlowJobPrefix begins the id of each job of a flow. The uid of the flow and a colon follow.
 const FlowJobPrefix = "flow:"
 
@@ -17,7 +22,7 @@ var (
 	ErrFlowExists = fmt.Errorf("a flow with this id exists%w", Silent(ErrExists))
 )
 
-// FlowOfJob returns the uid of a job's flow, and the rest of the job's id.
+// FlowOfJob splits a job's id into the uid of its flow and the rest. ok is false if the job belongs to no flow.
 func FlowOfJob(id string) (uid, rest string, ok bool) {
 	rest, ok = strings.CutPrefix(id, FlowJobPrefix)
 	if !ok {
@@ -30,19 +35,18 @@ func FlowOfJob(id string) (uid, rest string, ok bool) {
 //
 //	f<round>/<step>/[i]/<steps to which it may add, with commas>/<flow id>
 //
-// i stands for Inputs: the job reads the results of earlier steps. A job that has i or may add jobs needs a
-// node that supports flows. That node writes the hash "adds" when the job completes, even if the job has
-// added nothing:
+// The letter i stands for Inputs. A job that reads inputs or may add jobs needs a node that supports flows. When
+// such a job completes, that node writes an entry in the queue's hash "adds", even if the job has added nothing:
 //
-//	adds  <enqueued ms> <fence>, then for each added job: a newline, <step> <size>, a newline and the payload
+//	<enqueued ms> <fence>, then for each added job: a newline, <step> <size>, a newline and the payload
 type FlowMark struct {
-	Flow, Step string
-	Round      int64 // the time of the flow's last retry before this job was enqueued
-	Inputs     bool
-	AddsTo     []string
+	Flow, Step string   // the id of the flow and the name of the step
+	Round      int64    // when the flow was last retried before this job was enqueued, or 0
+	Inputs     bool     // the job reads the results of earlier steps
+	AddsTo     []string // the steps to which the job may add jobs
 }
 
-// Limits of the jobs that one attempt adds.
+// The limits of what one attempt can add to its flow: the number of jobs, and the total size of their payloads.
 const (
 	MaxAdded      = 10_000
 	MaxAddedBytes = 1 << 20
@@ -54,8 +58,9 @@ type AddedJob struct {
 	Payload []byte // the encoded input of the job
 }
 
-// ParseAdds parses a value of the hash "adds" (see FlowMark). The caller has removed its first word, the
-// time of the enqueue.
+// ParseAdds parses an entry of the hash "adds" (see FlowMark), from which the caller has removed the first word,
+// the time of the enqueue. It returns the fence of the attempt and the jobs that it has added. ok is false if the
+// entry is damaged.
 func ParseAdds(value string) (fence string, added []AddedJob, ok bool) {
 	fence, rest, more := strings.Cut(value, "\n")
 	for more {

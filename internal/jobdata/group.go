@@ -5,7 +5,10 @@ import (
 	"time"
 )
 
-// lua/lanes.lua describes the data of groups.
+// A group is the set of a queue's jobs that share a key, such as a tenant. Groups take turns, so that one tenant
+// with a large backlog cannot keep the others waiting. Each group can also have its own limits, and can run its
+// jobs in order. This file defines the settings that users give to a group, and the state that they read back. The
+// scripts enforce the settings, and internal/store/lua/lanes.lua describes how Redis stores a group.
 
 // NoGroup is the name of the group that contains all jobs which were enqueued without a group.
 const NoGroup = "-"
@@ -14,7 +17,7 @@ const NoGroup = "-"
 // receiver, whose name is this prefix followed by the host of the URL.
 const HostGroup = "host:"
 
-// The upper limits of a hold (see Info.HoldGroup), of a group's weight, and of a numeric setting such as a
+// The upper limits of a hold (see jobrun.Info.HoldGroup), of a group's weight, and of a numeric setting such as a
 // concurrency limit.
 const (
 	MaxHold   = 24 * time.Hour
@@ -49,7 +52,7 @@ type GroupLimit struct {
 	Weight *int  // the group's share of the workers, relative to other groups: 1 to 1000, default 1
 }
 
-// CheckGroupLimit names the first invalid field.
+// CheckGroupLimit returns an ErrBadInput that names the first invalid field of l, or nil.
 func CheckGroupLimit(l GroupLimit) error {
 	switch {
 	case l.Active != nil && (*l.Active < 0 || *l.Active > MaxActive):

@@ -80,41 +80,41 @@ var (
 // version may change.
 const FormatVersion = "1"
 
-// Header is the parsed first line of a body.
+// Header is the parsed first line of a job's body. All its int64 times are Unix times in ms.
 type Header struct {
 	Kind           string
 	MaxAttempts    int
 	Priority       int
-	Enqueued       int64 // ms
-	Due            int64 // ms, 0 if none was given
-	Postponed      int64 // ms: the time that a reschedule has given to a job that keeps Due
+	Enqueued       int64 // when the job was enqueued
+	Due            int64 // the first due time, or 0 if none was given
+	Postponed      int64 // the later time that a reschedule has given to a job that keeps its Due
 	Number         int64 // the order among delayed jobs with the same due time
-	ChosenID       bool
-	ChosenAttempts bool // the producer has chosen DefaultMaxAttempts, so no definition replaces it
-	ChosenTimeout  bool // the header has a timeout, which may equal the default
+	ChosenID       bool  // the caller has chosen the id, which stays reserved after the end
+	ChosenAttempts bool  // the producer has chosen DefaultMaxAttempts, so no definition replaces it
+	ChosenTimeout  bool  // the header has a timeout, which may equal the default
 	Timeout        time.Duration
 	Retention      time.Duration
 	Backoff        Backoff
-	Expires        time.Duration
+	Expires        time.Duration // how long after its due time the job expires, or 0
 	Unique         UniqueKey
-	Origins        string         // the queues from which it has moved here, between commas; only with ChosenID
-	Schedule       string         // that has started the job
-	Expect         time.Duration  // only in the header of a schedule
-	TypeMark       jsonshape.Mark // of the Go type that has written the payload
-	Traceparent    string
-	Digest         string
+	Origins        string         // with ChosenID: the job's earlier queues, separated by commas
+	Schedule       string         // the name of the schedule that has started the job
+	Expect         time.Duration  // only in the header of a schedule: see parseExpect
+	TypeMark       jsonshape.Mark // describes the Go type that has written the payload
+	Traceparent    string         // the tracing span of the enqueue
+	Digest         string         // see Keyed
 	Group          string
 	Order          Order
 	Meta           Meta
 	Flow           *FlowMark // nil unless the job belongs to a flow
-	IsInput        bool      // a step of that flow reads its result
-	Saved          bool      // it may have values in the hash saved; if false, ignore an entry there
-	OnlyDefault    bool      // it has the retention of its queue or of a repair, and none of its own
-	Await          bool
-	HeaderOnly     bool   // the retention does not keep the payload
-	ForFollowers   bool   // the job has ended, and is kept for KeepOutputFor
-	Removed        bool   // the job was removed; the header only keeps its id reserved
-	MovedTo        string // with Removed: the job has gone to this queue
+	IsInput        bool      // another step of that flow reads the job's result
+	Saved          bool      // the hash "saved" may have its values; if false, ignore an entry there
+	OnlyDefault    bool      // Retention comes from the queue or a repair; the job has set none
+	Await          bool      // a caller or a flow waits for the job's end
+	HeaderOnly     bool      // the retention does not keep the payload
+	ForFollowers   bool      // the job has ended, and is kept for readers of its output: see KeepOutputFor
+	Removed        bool      // the job was removed; the header only keeps its id reserved
+	MovedTo        string    // with Removed: the job has gone to this queue
 }
 
 // ParseBody splits a body into its header and its payload. The payload shares the memory of body.
@@ -222,7 +222,8 @@ func (h *Header) option(o string) (err error) {
 	return err
 }
 
-// setFlow also sets Saved after a retry of the flow, because the job may have saved values in an earlier round.
+// setFlow sets Flow. If the flow has been retried, it also sets Saved, because the job may have saved values in an
+// earlier round.
 func (h *Header) setFlow(value string) {
 	h.Flow = parseFlowMark(value)
 	isLaterRound := h.Flow != nil && h.Flow.Round > 0
@@ -334,14 +335,16 @@ func (all options) value(letter byte) string {
 	return value
 }
 
-// DueAt is the first due time.
+// DueAt returns when the job first became due, in Unix ms. For a job without a delay, that is the time of the
+// enqueue.
 func (h Header) DueAt() int64 { return cmp.Or(h.Due, h.Enqueued) }
 
-// PlannedAt is when the job is due by its enqueue or by a reschedule that has postponed it.
+// PlannedAt is like DueAt, but returns the new time if a reschedule has postponed the job.
 func (h Header) PlannedAt() int64 { return cmp.Or(h.Postponed, h.DueAt()) }
 
-// KeepFor returns how long (ms) a completed job is kept, and whether only its header is kept.
-// lua/prelude.lua has the same rule for the other final states.
+// KeepFor returns for how many ms a completed job is kept, and whether only its header is kept. For example, a job
+// with a chosen id and no retention keeps its header for 10 minutes, so that its id stays reserved.
+// internal/store/lua/prelude.lua applies the same rule to the other final states.
 func (h Header) KeepFor() (ms int64, headerOnly bool) {
 	if h.ChosenID {
 		ms = KeepIDFor.Milliseconds()
@@ -382,6 +385,6 @@ func parseExpect(value string) time.Duration {
 	return ExpectAuto
 }
 
-// HoldsNewerJobs reports that newer jobs may wait for this job, and would start if it were dead. That holds for the
-// job of a schedule, and for a job in a group that skips dead jobs.
+// HoldsNewerJobs reports whether newer jobs may be waiting for this job, and would start if it were dead. That is
+// true for the job of a schedule, and for a job in an ordered group that skips dead jobs.
 func (h *Header) HoldsNewerJobs() bool { return h.Schedule != "" || h.Order == OrderSkipDead }

@@ -43,8 +43,8 @@ type Terms struct {
 	ChosenID       bool // the caller has given the id, or an idempotency key
 	ChosenAttempts bool // the caller has chosen DefaultMaxAttempts, so no definition replaces it
 	Await          bool
-	IsKeyed        bool // the job has an idempotency key, and Digest counts
-	IsUnique       bool // the job has a unique key, and KeyPolicy counts
+	IsKeyed        bool // the job has an idempotency key, so Digest is written
+	IsUnique       bool // the job has a unique key, so KeyPolicy is written
 
 	// Traceparent names the span of the enqueue, or is all zeros. It is an array, because a string would cost each
 	// traced job an allocation.
@@ -211,7 +211,8 @@ func (all options) without(letters ...byte) options {
 	})
 }
 
-// ScheduleRetention is the retention of a schedule's job that sets none: see scheduled_retention in header.lua.
+// ScheduleRetention is the retention of a schedule's job if the schedule sets none. See also scheduled_retention in
+// internal/store/lua/header.lua.
 const ScheduleRetention = 24 * time.Hour
 
 // ScheduleHeader returns the header that a schedule stores for its jobs. The queue's retention replaces
@@ -300,7 +301,7 @@ var (
 		optTraceparent, optSuperseded, optSaved, optMovedTo, optOwnExpiry, optRemoved,
 	}
 
-	// The request of the copy has these, because the user may change them.
+	// The enqueue request of the copy supplies these, because the user may change them.
 	optionsOfRequest = []byte{optGroup, optMeta, optKeyPolicy, optOrder, optUniqueKey}
 
 	// A flow awaits and keeps its jobs for itself, so the copy of such a job does not get these.
@@ -309,7 +310,7 @@ var (
 
 // Copied is what the enqueue of a copy takes from the header of the stored job.
 type Copied struct {
-	Options   string // each behind a space
+	Options   string // the kept options, each with a space before it
 	KeyPolicy string // the rules for the unique key, without the policy for duplicates: a copy replaces no job
 }
 

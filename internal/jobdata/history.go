@@ -11,20 +11,31 @@ import (
 	"time"
 )
 
-// A tries value is one line of counts and then the last errors, newest first;
-// lua/reclaim.lua writes the same form:
+// A job's history records how its earlier attempts have ended. A node reads it to learn how many attempts are left
+// and whether the job may be crashing its workers, and users see the errors in it. The history is one text in the
+// queue's hash "tries". When an attempt ends, the node builds the new text with the methods here, and sends it to
+// Redis with the result. After the crash of a node, internal/store/lua/reclaim.lua writes the same format.
+//
+// The text has one line of counts, then a line for each of the last errors, newest first, and then the lines of
+// interruptions (see AfterInterruption):
 //
 //	<attempts spent> <stalls> <unserved> <errors in all>
 //	<ms> <attempt> <node>[;[<traceparent>][;[<start ms>][;<worker>[;<host>[;r]]]]] <reason> <JSON string>
 //
-// worker and host are values of blame.Taker. The last of node, worker and host is blamed for the error.
-// r (format 1.10) says that the job died of this error and was retried. lua/revive.lua adds it.
-// The lines of interruptions follow those of the errors: see interruptions.go.
+// worker names the pull worker that ran the attempt (see EncodeWorker), and host its machine. Circuit breakers
+// blame the last of node, worker and host that the line contains. The r says that the job died of this error and
+// was then retried. The script revive.lua adds it.
 //
-// Older releases accept no further count. So a job that snoozes has 0<s> in place of unserved, with
-// the time of the first snooze since its last failure, and 00<s> from the second snooze on. If the last
-// snooze was a wait for a turn, two more zeros come first. Older releases read that as many snoozes.
-// A job with a Deferral has 0<deferral> there, such as 01, which release 1.9 reads as one snooze.
+// Older releases accept no fifth count, so the field unserved stores one of several facts. Leading zeros tell them
+// apart, and <s> is the Unix time of the job's first snooze since its last failure:
+//
+//	3        three times in a row, a node had no handler for the job
+//	0<s>     the job has snoozed once
+//	00<s>    the job has snoozed more than once
+//	000<s>   like 0<s>, but the last snooze was a wait for a turn; 0000<s> is the same for 00<s>
+//	01       a zero and one digit: the job has this Deferral
+//
+// Older releases read the two zeros of a turn as further snoozes, and release 1.9 reads a Deferral as one snooze.
 
 // A job keeps its last MaxErrors errors. The text of each is cut to MaxErrorText.
 const (
@@ -57,30 +68,35 @@ const (
 // Reasons lists the reasons of failed attempts. It does not include ReasonInterrupted.
 var Reasons = []string{ReasonFailed, ReasonTimeout, ReasonPanic, ReasonRefused, ReasonUndecodable, ReasonStalled, ReasonExpired, ReasonReplaced}
 
-// AttemptHistory is the parsed record of a job's earlier attempts, as the hash "tries" stores it.
+// AttemptHistory is the parsed record of a job's earlier attempts. Its methods return a changed copy, and those
+// named After... return the new text for the hash "tries".
 //
-// Spent counts the attempts that the job has used up, and Stalls the crashes during its attempts. NoHandler
-// counts how often in a row a node had no handler for it. Errors counts all errors, also those whose
-// text was dropped.
+// Spent counts the attempts that the job has used up, and Stalls counts the crashes during its attempts. NoHandler
+// counts how many times in a row a node had no handler for the job. Errors counts all errors, including those whose
+// text has been dropped.
+//
+// Span, Start and Worker describe the current attempt. They are not read from Redis: the node sets them, and
+// WithError writes them into the line of a failure.
 type AttemptHistory struct {
 	Spent, Stalls, NoHandler, Errors int
-	Snoozes                          int   // since its last failure: 0, 1, or 2 for more
-	SnoozedAt                        int64 // ms, of the first of them
-	ForTurn                          bool  // the last of them was a wait for a turn
+	Snoozes                          int   // snoozes since the last failure: 0, 1, or 2 for more than one
+	SnoozedAt                        int64 // the time of the first of these snoozes, in Unix ms
+	ForTurn                          bool  // the last snooze was a wait for a turn: see jobrun.SnoozeForTurn
 	Deferral                         Deferral
-	lines, interruptions             []string
-	Span                             string // traceparent of the current attempt
-	Start                            int64  // ms, of the current attempt
-	Worker                           string // that runs the current attempt
+	lines, interruptions             []string // the stored lines of errors and of interruptions, newest first
+	Span                             string   // the traceparent of the current attempt
+	Start                            int64    // the start of the current attempt, in Unix ms
+	Worker                           string   // the pull worker that runs the current attempt, or ""
 }
 
+// turnZeros is how many more leading zeros the field unserved has after a wait for a turn.
 const turnZeros = 2
 
 // Deferral says why a node has put off a job's attempt without starting it. The next failure or snooze
 // resets it.
 type Deferral int
 
-// The values of Deferral. lua/reschedule.lua writes DeferralEnded.
+// The values of Deferral. The script reschedule.lua writes DeferralEnded.
 const (
 	NoDeferral         Deferral = iota
 	DeferredForOutage           // every attempt of the job's kind has failed: see blame.Trial
@@ -88,8 +104,8 @@ const (
 	DeferredUnreadable          // a worker could not decode the payload, and another release may: see unreadable.go
 )
 
-// ParseHistory never fails. Unreadable counts are 0, so that a damaged history cannot cause
-// the loss of a job.
+// ParseHistory parses a job's entry in the hash "tries". It never fails: a count that cannot be read is 0, so that
+// a damaged history cannot cause the loss of a job.
 func ParseHistory(s string) (t AttemptHistory) {
 	first, rest, _ := strings.Cut(s, "\n")
 	var unserved string
@@ -118,14 +134,15 @@ func ParseHistory(s string) (t AttemptHistory) {
 	return t
 }
 
-// AfterFailure returns the value after one more failure.
+// AfterFailure returns the text of the history after the current attempt has failed, which spends that attempt.
 func (t AttemptHistory) AfterFailure(node, reason, text string) string {
 	t = t.WithError(node, reason, text)
 	t.Spent++
 	return t.String()
 }
 
-// WithError adds an error of the current attempt; "@" stands for the time.
+// WithError adds an error of the current attempt, and drops the oldest error if there are more than MaxErrors. It
+// spends no attempt. The new line has "@" in place of the time, which the script fills in from the clock of Redis.
 func (t AttemptHistory) WithError(node, reason, text string) AttemptHistory {
 	quoted, _ := json.Marshal(clean(text)) // cannot fail for a string
 	line := fmt.Sprintf("@ %d %s %s %s", t.Spent+1, t.withNotes(node), reason, quoted)
@@ -133,19 +150,19 @@ func (t AttemptHistory) WithError(node, reason, text string) AttemptHistory {
 	return t.WithoutDelays().WithoutInterruptionsInARow()
 }
 
-// WithoutDelays forgets why the job was delayed since its last failure.
+// WithoutDelays resets NoHandler, Snoozes and Deferral, which say why the job was delayed since its last failure.
 func (t AttemptHistory) WithoutDelays() AttemptHistory {
 	t.NoHandler, t.Snoozes, t.Deferral = 0, 0, NoDeferral
 	return t
 }
 
-// AfterNoHandler returns the value after a node without a handler had the job.
+// AfterNoHandler returns the text of the history after a node has claimed the job and had no handler for it.
 func (t AttemptHistory) AfterNoHandler() string {
 	t.NoHandler, t.Snoozes = t.NoHandler+1, 0
 	return t.String()
 }
 
-// AfterSnooze returns the value after a snooze.
+// AfterSnooze returns the text of the history after a snooze. forTurn sets the field ForTurn.
 func (t AttemptHistory) AfterSnooze(forTurn bool) string {
 	t.ForTurn = forTurn
 	if t.Snoozes == 0 {
@@ -155,8 +172,8 @@ func (t AttemptHistory) AfterSnooze(forTurn bool) string {
 	return t.WithoutInterruptionsInARow().String()
 }
 
-// Starts maps the time (ms) of each failure to the start of its attempt. A failure is missing if an older
-// release recorded it, or the sweeper did after a crash: neither stores the start.
+// Starts maps the time of each failure, in Unix ms, to the start of its attempt. A failure is missing if an older
+// release has recorded it, or if the sweeper has recorded it after a crash, because neither stores the start.
 func (t AttemptHistory) Starts() map[int64]time.Time {
 	starts := map[int64]time.Time{}
 	for _, line := range t.lines {
@@ -167,8 +184,9 @@ func (t AttemptHistory) Starts() map[int64]time.Time {
 	return starts
 }
 
-// Retries says for each of Failures whether the job was retried after it had died of that failure. The numbers of
-// the attempts begin at 1 again there. A retry by release 1.9 has no mark, so only falling numbers reveal it.
+// Retries reports for each entry of Failures whether the job died of that failure and was then retried. After such
+// a retry, the attempts are numbered from 1 again. Release 1.9 does not mark its retries, so only the falling
+// numbers reveal them.
 func (t AttemptHistory) Retries() []bool {
 	failures, retried := t.Failures(), make([]bool, len(t.lines))
 	for i, line := range t.lines {
@@ -178,7 +196,7 @@ func (t AttemptHistory) Retries() []bool {
 	return retried
 }
 
-// notes is the third field in the line of a failure.
+// notes is the parsed third field in the line of a failure, which says who ran the attempt and when it started.
 type notes struct {
 	node, span     string
 	start          int64
@@ -186,7 +204,7 @@ type notes struct {
 	wasRetried     bool
 }
 
-// withNotes returns that field for the current attempt.
+// withNotes returns the third field of a failure's line for the current attempt: the node, and then the notes.
 func (t AttemptHistory) withNotes(node string) string {
 	parts := []string{node, t.Span, ""}
 	if t.Start > 0 {
@@ -198,6 +216,7 @@ func (t AttemptHistory) withNotes(node string) string {
 	return strings.TrimRight(strings.Join(parts, spanMark), spanMark)
 }
 
+// notesOf parses the notes in the line of a failure. Parts that the line lacks stay empty.
 func notesOf(line string) notes {
 	f := strings.SplitN(line, " ", 4)
 	if len(f) < 4 {
@@ -208,6 +227,7 @@ func notesOf(line string) notes {
 	return notes{parts[0], parts[1], ParseInt(parts[2]), parts[3], cmp.Or(parts[4], parts[3], parts[0]), parts[5] == "r"}
 }
 
+// String returns the history as the hash "tries" stores it.
 func (t AttemptHistory) String() string {
 	unserved := strconv.Itoa(t.NoHandler)
 	if t.Snoozes > 0 {
@@ -252,10 +272,11 @@ func parseFailure(line string) Failure {
 	return Failure{Attempt: attempt, At: time.UnixMilli(ms).UTC(), Node: n.node, Reason: f[3], Error: text, Worker: DecodeWorker(n.worker)}
 }
 
-// noAttempt ends the line of a crash that cost no attempt; lua/reclaim.lua writes it.
+// noAttempt ends the line of a crash that has cost no attempt. The script reclaim.lua writes the same text.
 const noAttempt = `, no attempt spent"`
 
-// FreeStalls counts the stalls among the stored errors that cost no attempt.
+// FreeStalls returns how many of the job's crashes have cost no attempt so far. It looks only at the newest Stalls
+// crashes among the stored errors.
 func (t AttemptHistory) FreeStalls() (n int) {
 	left := t.Stalls
 	for _, line := range t.lines {
@@ -287,7 +308,7 @@ func DecodeWorker(text string) string {
 	return name
 }
 
-// SuspectCrashes is the number of crashes from which a job is a suspect.
+// SuspectCrashes is the number of crashes at which a job becomes a suspect: see IsSuspect.
 const SuspectCrashes = 2
 
 // IsSuspect reports whether the job was running during at least two crashes, and so may have caused them.
@@ -301,7 +322,7 @@ func (t AttemptHistory) LastFailure() (f Failure, ok bool) {
 	return parseFailure(t.lines[0]), true
 }
 
-// Blamed returns, for each of Failures, the node or the pull worker (see EncodeWorker) that ran the attempt.
+// Blamed returns, for each entry of Failures, the node or the pull worker (see EncodeWorker) that ran the attempt.
 func (t AttemptHistory) Blamed() []string {
 	names := make([]string, len(t.lines))
 	for i, line := range t.lines {
@@ -346,8 +367,9 @@ func (t AttemptHistory) WithChargedCrash(node, text string) AttemptHistory {
 // HasFailures reports whether the history contains at least one failure.
 func (t AttemptHistory) HasFailures() bool { return len(t.lines) > 0 }
 
-// FirstFailedAt returns when the job's first attempt failed. Older lines are from before a retry by hand. If that
-// failure is no longer stored, the oldest stored failure takes its place.
+// FirstFailedAt returns when the job's first attempt failed, in Unix ms. If the job was retried by hand, the
+// attempts before that retry do not count. If the first failure is no longer stored, the oldest stored failure
+// takes its place.
 func (t AttemptHistory) FirstFailedAt() (at int64) {
 	for _, line := range t.lines {
 		fields := strings.SplitN(line, " ", 3)
@@ -359,7 +381,8 @@ func (t AttemptHistory) FirstFailedAt() (at int64) {
 	return at
 }
 
-// LastTook returns how long the last failed attempt ran, or 0 if its start is unknown. The history must have a line.
+// LastTook returns for how many ms the last failed attempt ran, or 0 if its start is unknown. Call it only if
+// HasFailures is true.
 func (t AttemptHistory) LastTook() int64 {
 	start := notesOf(t.lines[0]).start
 	if start == 0 {
@@ -368,28 +391,28 @@ func (t AttemptHistory) LastTook() int64 {
 	return max(parseFailure(t.lines[0]).At.UnixMilli()-start, 0)
 }
 
-// An interruption is an attempt that ends because its node or worker stops or drains. It is no
-// error. Its line in tries stands behind those of the errors, so it never displaces one:
-//
-//	<ms> <attempt> <node> interrupted:<n> <JSON string>
-//
-// In the newest line, n counts the interruptions in a row without progress. A new saved value sets it
-// to 0 (lua/save.lua), and so does an attempt that fails or snoozes.
-
 const (
 	// ReasonInterrupted is the Failure.Reason of an attempt that ended because its node or worker stopped
 	// or drained.
 	ReasonInterrupted = "interrupted"
-	// TooManyInterruptions is the number of interruptions in a row at which a job counts as a problem.
-	// lua/notes.lua has this number too.
+	// TooManyInterruptions is the number of interruptions in a row at which a job counts as a problem. The script
+	// notes.lua uses the same number.
 	TooManyInterruptions = 3
 
-	maxInterruptions = 10
+	maxInterruptions = 10 // how many lines of interruptions a history keeps
 	interruptedMark  = ReasonInterrupted + ":"
 )
 
-// AfterInterruption returns the stored form of the history after one more interruption. hasAdvanced says that the
-// attempt has saved a new value, which ends the row of interruptions.
+// AfterInterruption returns the text of the history after one more interruption. hasAdvanced says that the attempt
+// has saved a new value.
+//
+// An interruption is an attempt that ends because its node or worker stops or drains. It is not an error. Its line
+// is kept apart, after the lines of the errors, so that it never displaces an error:
+//
+//	<ms> <attempt> <node> interrupted:<n> <JSON string>
+//
+// In the newest line, n counts the interruptions in a row without progress. It returns to 0 when the job saves a
+// new value (see save.lua), and when an attempt fails or snoozes.
 func (t AttemptHistory) AfterInterruption(node string, hasAdvanced bool) string {
 	row, text := t.InterruptionsInARow()+1, "stopped without saving a new value"
 	if hasAdvanced {
@@ -419,7 +442,7 @@ func (t AttemptHistory) InterruptionsInARow() (n int) {
 	return max(n, 0)
 }
 
-// WithoutInterruptionsInARow returns the history of a job that has advanced.
+// WithoutInterruptionsInARow sets the count of interruptions in a row to 0. The lines of the interruptions stay.
 func (t AttemptHistory) WithoutInterruptionsInARow() AttemptHistory {
 	if n := t.InterruptionsInARow(); n > 0 {
 		t.interruptions = slices.Clone(t.interruptions)
@@ -438,12 +461,13 @@ func (t AttemptHistory) Interruptions() (all []Failure) {
 	return all
 }
 
-// forgivenErrors is the number of errors from which on a new value no longer resets the count of crashes.
-// Without a limit, a job that saves and then crashes its worker could do so for ever.
+// forgivenErrors limits how often progress excuses a job's crashes. Once the job has had this many errors, a new
+// value does not reset its count of crashes. Without a limit, a job that saves and then crashes its worker could do
+// so for ever.
 const forgivenErrors = 100
 
-// Advanced returns the history after a new value was saved. The job makes progress, so its counts of crashes
-// and of interruptions in a row start again at 0. lua/save.lua applies the same rule in Redis.
+// Advanced returns the history after a new value was saved. The job makes progress, so its counts of crashes and of
+// interruptions in a row start again at 0. The script save.lua applies the same rule in Redis.
 func (t AttemptHistory) Advanced() AttemptHistory {
 	if t.Errors < forgivenErrors {
 		t.Stalls = 0
@@ -451,6 +475,6 @@ func (t AttemptHistory) Advanced() AttemptHistory {
 	return t.WithoutInterruptionsInARow()
 }
 
-// spanMark separates the node of a failure from the notes about its attempt. Older
-// releases accept additional text only in this field.
+// spanMark separates the node in the line of a failure from the notes about its attempt. The notes share the field
+// of the node, because older releases accept additional text only there.
 const spanMark = ";"

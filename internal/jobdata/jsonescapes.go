@@ -9,6 +9,11 @@ import (
 	"unicode/utf8"
 )
 
+// A user searches the payloads of a queue for "Müller", but a Python producer has stored that name as
+// "M\u00fcller". A plain comparison of bytes would miss the job. JSON encoders differ in which characters they
+// escape, and in where they put spaces. The functions here let a search find a text in each of these forms, without
+// parsing the payload, which need not be JSON.
+
 // JSON has a short escape for each of escapedBytes: a backslash and the letter at the same index.
 const (
 	escapedBytes  = "\"\\/\b\f\n\r\t"
@@ -21,9 +26,9 @@ func ContainsText(payload, text string) bool {
 	return from >= 0
 }
 
-// FindText looks for one of the spellings of text in a payload, as it is stored or with its JSON escapes decoded.
-// Encoders differ in what they escape: Go writes & as \u0026, and Python ü as \u00fc. It returns the form of the
-// payload that has the text, and the place of the text in it. from is -1 if there is none.
+// FindText looks for any of the Spellings of text in a payload: first in the payload as it is stored, and then with
+// its JSON escapes decoded. For example, Go writes & as \u0026. form is the version of the payload that contains
+// the text, and form[from:to] is the match. from is -1 if nothing matches.
 func FindText(payload, text string) (form string, from, to int) {
 	all := Spellings(text)
 	for _, decode := range []bool{false, true} {
@@ -39,7 +44,8 @@ func FindText(payload, text string) (form string, from, to int) {
 	return payload, -1, -1
 }
 
-// These match the punctuation of JSON with the spaces around it, as far as a part of a text can show.
+// These patterns match the punctuation of JSON with the spaces around it. A search text is only a fragment of JSON,
+// so they can only guess what is punctuation and what is inside a string.
 var (
 	jsonColon   = regexp.MustCompile(`"\s*:\s*`)
 	jsonComma   = regexp.MustCompile(`,\s*(["{\[\d-]|true|false|null)`)
@@ -47,9 +53,9 @@ var (
 	jsonClosing = regexp.MustCompile(`\s+([}\]])`)
 )
 
-// Spellings returns a text, and the other ways in which encoders write it if it contains a key of JSON. A user copies
-// `"order": 4711` from an indented page, but Go and JavaScript store `"order":4711`. Python stores a space after each
-// colon and comma.
+// Spellings returns text and, if text contains a key of a JSON object, the other ways in which encoders write it.
+// For example, a user copies `"order": 4711` from an indented page, but Go and JavaScript store `"order":4711`.
+// Python stores a space after each colon and comma.
 func Spellings(text string) []string {
 	all := []string{text}
 	if !strings.Contains(text, `":`) {
@@ -65,7 +71,8 @@ func Spellings(text string) []string {
 	return all
 }
 
-// EscapeFor returns the common start of the escapes that can stand for a part of text.
+// EscapeFor returns the prefix that all JSON escapes for the characters of text share. A payload without this
+// prefix cannot contain text in an escaped form, so a search need not decode it.
 func EscapeFor(text string) string {
 	if strings.ContainsAny(text, escapedBytes) {
 		return `\`
@@ -90,7 +97,8 @@ func Unescape(s string) string {
 	}
 }
 
-// decodeEscape reads the escape at the start of s. Of an invalid one it reads only the backslash.
+// decodeEscape decodes the escape at the start of s, and returns how many bytes it has read. If the escape is
+// invalid, it reads only the backslash.
 func decodeEscape(s string) (r rune, size int) {
 	if i := strings.IndexByte(escapeLetters, s[1]); i >= 0 {
 		return rune(escapedBytes[i]), 2

@@ -12,12 +12,16 @@ import (
 	"unicode/utf8"
 )
 
+// A producer can attach a few key-value pairs to a job, such as the id of the request that caused it. Handlers read
+// this metadata, and operators search by it. It is stored in the job's header, which is a single line whose fields
+// are separated by spaces. So the pairs are escaped, and their size is limited.
+
 // Limits of the metadata of a job.
 const (
 	MaxMetaPairs = 16
 	MaxMetaKey   = 64  // characters
 	MaxMetaValue = 256 // bytes
-	MaxMetaBytes = 512 // of all keys and values. Nodes of 1.4 read only 1,300 bytes of the header of a leased job
+	MaxMetaBytes = 512 // of all keys and values together
 )
 
 // Meta is the metadata of a job: a few short key-value pairs of strings, such as a request id. The zero value
@@ -40,7 +44,8 @@ func MetaOf(pairs map[string]string) Meta {
 	return Meta{b.String() + "&"}
 }
 
-// escapeMeta escapes as little as it can, since a header must be short. url.QueryUnescape reverses it.
+// escapeMeta escapes a key or a value. It escapes fewer characters than url.QueryEscape, so that the header stays
+// short. url.QueryUnescape reverses it.
 func escapeMeta(s string) string {
 	var b strings.Builder
 	for s != "" {
@@ -122,7 +127,7 @@ func (m Meta) GobEncode() ([]byte, error) { return m.MarshalJSON() }
 // GobDecode decodes the output of GobEncode into m.
 func (m *Meta) GobDecode(text []byte) error { return m.UnmarshalJSON(text) }
 
-// MetaPairs yields keys and values, sorted by key. It skips what is damaged.
+// MetaPairs yields the keys and values of m, sorted by key. It skips pairs that cannot be decoded.
 func MetaPairs(m Meta) iter.Seq2[string, string] {
 	return func(yield func(string, string) bool) {
 		for pair := range strings.SplitSeq(m.text, "&") {
@@ -136,7 +141,7 @@ func MetaPairs(m Meta) iter.Seq2[string, string] {
 	}
 }
 
-// CheckMeta names the first limit that the metadata breaks.
+// CheckMeta returns an ErrBadInput that names the first limit which m breaks, or nil.
 func CheckMeta(m Meta) error {
 	if m.IsZero() {
 		return nil

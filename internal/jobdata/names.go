@@ -6,13 +6,20 @@ import (
 	"unicode/utf8"
 )
 
+// The names of queues, kinds and nodes, and the ids of jobs, become parts of Redis keys and of lines whose fields
+// are separated by spaces. A name with a space or a brace would break these formats, so each name is checked before
+// it is used. This file also takes apart the names that Kelpie composes itself: the id of a session, and the token
+// of an attempt.
+
 // DefaultQueue is the queue of a job that does not name a queue.
 const DefaultQueue = "default"
 
-// SharedName is the hash tag of the shared keys. No queue may have this name.
+// SharedName takes the place of a queue's name in the Redis keys that all queues share. So no queue may have this
+// name.
 const SharedName = "cluster"
 
-// CheckName validates the name of a queue, kind, node or prefix. what labels it in the error.
+// CheckName returns an ErrBadInput unless name is valid for a queue, a kind, a node or a prefix. what says in the
+// error which of these it is.
 func CheckName(what, name string) error {
 	switch {
 	case !consists(name, ofName), name == ".", name == "..":
@@ -27,11 +34,12 @@ func CheckName(what, name string) error {
 	return nil
 }
 
-// withDots replaces the colons that other job queues have in their names.
+// withDots replaces colons with dots. Other job queues use names such as "mail:send", for which CheckName suggests
+// "mail.send".
 func withDots(name string) string { return strings.ReplaceAll(name, ":", ".") }
 
-// consists reports whether s has 1 to 100 bytes that all satisfy of. It runs for every claim,
-// so it avoids a regular expression.
+// consists reports whether s has 1 to 100 bytes, and the function of accepts each of them. It runs for every claim,
+// so it avoids a regular expression, which would be slower.
 func consists(s string, of func(byte) bool) bool {
 	for i := range len(s) {
 		if !of(s[i]) {
@@ -66,7 +74,7 @@ func Shorten(s string, n int) string {
 	return s[:n] + "..."
 }
 
-// JobRef names a job.
+// JobRef identifies a job by its queue and its id.
 type JobRef struct{ Queue, ID string }
 
 // NodeName returns the node's name in a session id, "<name>-<boot suffix>".
@@ -77,7 +85,8 @@ func NodeName(session string) string {
 	return session
 }
 
-// SplitToken splits "<fence> <session>". It returns empty texts for anything else.
+// SplitToken splits the token of an attempt, "<fence> <session>". It returns two empty strings if token contains no
+// space.
 func SplitToken(token string) (fence, session string) {
 	if fence, session, ok := strings.Cut(token, " "); ok {
 		return fence, session
@@ -85,5 +94,5 @@ func SplitToken(token string) (fence, session string) {
 	return "", ""
 }
 
-// AnyKind stands for all kinds. It is no valid name.
+// AnyKind stands for all kinds in a list of kinds. It is not a valid name, so no real kind can be mistaken for it.
 const AnyKind = "*"

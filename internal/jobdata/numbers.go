@@ -8,34 +8,41 @@ import (
 	"time"
 )
 
+// Redis stores times and durations as whole milliseconds and returns numbers as text, while users write durations
+// such as "90s" or "2d". The functions here convert between these forms, so that all packages round and parse in
+// the same way. They also check the ranges of a job's due time and priority.
+
+// parseMillis parses a duration that a header stores as a number of milliseconds.
 func parseMillis(s string) (time.Duration, error) {
 	ms, err := strconv.ParseUint(s, 10, 42)
 	return time.Duration(ms) * time.Millisecond, err
 }
 
-// ParseInt parses an integer. It also accepts a float, such as a score, and truncates it. It returns 0 if s
-// is not a number.
+// ParseInt parses an integer. It also accepts a float, such as the score in a sorted set of Redis, and truncates
+// it. It returns 0 if s is not a number.
 func ParseInt(s string) int64 {
 	n, err := strconv.ParseInt(s, 10, 64)
 	if err != nil {
-		f, _ := strconv.ParseFloat(s, 64) // a score, or nothing
+		f, _ := strconv.ParseFloat(s, 64) // 0 if s is not a float either
 		return int64(f)
 	}
 	return n
 }
 
-// Millis and UnixMillis round up, so that a job never runs early.
+// Millis returns d in milliseconds. It rounds up, so that a job never runs early.
 func Millis(d time.Duration) int64 {
 	return (d + time.Millisecond - 1).Milliseconds()
 }
 
+// UnixMillis returns t as a Unix time in milliseconds. Like Millis, it rounds up.
 func UnixMillis(t time.Time) int64 {
 	return t.Add(time.Millisecond - 1).UnixMilli()
 }
 
 var errDuration = errors.New("must be a duration such as 90s, 1h30m, 2d or 250ms, not negative and at most 100 years (876000h)")
 
-// ParseDuration reads Go durations from 0 to 100 years, which can begin with days of 24 hours.
+// ParseDuration parses a duration from 0 to 100 years. It accepts the syntax of Go, and also a leading number of
+// days, as in "2d12h". A day is always 24 hours.
 func ParseDuration(s string) (time.Duration, error) {
 	var sum time.Duration
 	if days, rest, ok := strings.Cut(s, "d"); ok {

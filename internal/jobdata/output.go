@@ -10,26 +10,30 @@ import (
 	"time"
 )
 
-// Three hashes have the output of jobs, by id:
+// An attempt can leave output for those who watch its job: a result, a report of its progress, and a few log lines.
+// Each queue stores this output in three hashes, by the id of the job. This file parses their entries, and
+// jobrun/output.go collects what goes into them.
 //
-//	results   <enqueued ms> <result>, or <enqueued ms>- once only the flow of the job has it
+//	results   <enqueued ms> <result>, or <enqueued ms>- once only the job's flow keeps the result
 //	progress  <token> <ms of the last report>[;<pull worker, URL-encoded>[;<lease ms>;<deadline ms>]] [<percent> <text>]
 //	lines     <enqueued ms> <fence> <lines of this attempt>[ <token>], then each log line: a newline and a JSON string
 //
-// Fence and count in lines are those of the last attempt that has logged. The next one copies them
-// to a line of their own, behind the lines that they describe (format 1.7). Older releases skip it.
+// An entry can outlive its job, because older releases delete a job and leave its output. A new job with the same
+// id must not show that output. So each entry names its job by the time of the enqueue, or its attempt by the
+// token, and readers ignore an entry that does not match. The script trim.lua deletes such leftovers.
 //
-// The token in lines is that of the last attempt of a job that has ended and is kept (format 1.4).
-// If the job has no log, the token is the whole value. Older releases ignore it in both forms,
-// and delete it like a log. A note can follow the token: see lastattempt.go.
+// In the hash lines, the fence and the count describe the last attempt that has logged. When a later attempt logs,
+// it copies these two numbers to a line of their own, after the log lines that they describe. Older releases skip
+// that line.
 //
-// Older releases delete a job and leave its output. So each value names its job or attempt, and
-// readers ignore the values of others. lua/trim.lua deletes them.
+// The token in the hash lines identifies the last attempt of a job that has ended and is kept. If the job has no
+// log, the token is the whole entry. Older releases ignore the token in both forms, and delete it like a log. A
+// note can follow the token: see LastAttempt.
 
 // Limits of a job's output.
 const (
 	MaxResult   = 64 << 10 // the largest result, in bytes
-	MaxLogLines = 20       // the last ones are kept
+	MaxLogLines = 20       // a job keeps its last 20 log lines
 	MaxLogLine  = 1 << 10  // bytes of a log line or a progress text; the rest is cut
 )
 
@@ -39,8 +43,10 @@ type Progress struct {
 	Text    string  // the handler's status message
 }
 
+// LastLines returns the last n lines, or all lines if there are fewer. The result shares the memory of lines.
 func LastLines(lines []string, n int) []string { return lines[max(len(lines)-n, 0):] }
 
+// EncodeLog returns the last MaxLogLines lines as the hash lines stores them: each is a newline and a JSON string.
 func EncodeLog(lines []string) string {
 	var b []byte
 	for _, line := range LastLines(lines, MaxLogLines) {
@@ -58,7 +64,8 @@ func RoundPercent(p float64) float64 {
 	return 0
 }
 
-// own returns the rest of a value of results or lines, if it belongs to this job.
+// own removes the time of the enqueue from an entry of the hash results or lines. It reports false if the time
+// differs, which means that the entry belongs to another job with the same id.
 func (h Header) own(value string) (string, bool) {
 	return strings.CutPrefix(value, strconv.FormatInt(h.Enqueued, 10)+" ")
 }
@@ -81,7 +88,7 @@ func (h Header) ParseLog(value string) (log []string, starts []time.Time) {
 		return nil, nil
 	}
 	head, lines, _ := strings.Cut(rest, "\n")
-	marked := 0 // lines before the last mark
+	marked := 0 // how many log lines precede the last line with a fence and a count
 	for text := range strings.SplitSeq(lines+"\n"+head, "\n") {
 		var line string
 		var fence int64
@@ -113,9 +120,9 @@ func (h Header) ParseLastAttempt(value string) (node string, start time.Time) {
 	return "", start
 }
 
-// ParseProgress parses a job's value in the hash progress. at is the time of the last Report, or zero if
-// the value belongs to another token. p is nil if no Report had a Progress. worker names the pull worker
-// that holds the job, if any.
+// ParseProgress parses a job's entry in the hash progress, for the attempt with the given token. at is the time of
+// the last report, or zero if the entry belongs to another attempt. p is nil if no report has contained a Progress.
+// worker names the pull worker that holds the job, if any.
 func ParseProgress(value, token string) (p *Progress, worker string, at time.Time) {
 	rest, ok := strings.CutPrefix(value, token+" ")
 	if !ok {
@@ -132,12 +139,13 @@ func ParseProgress(value, token string) (p *Progress, worker string, at time.Tim
 	return p, worker, time.UnixMilli(ParseInt(ms))
 }
 
-// notKeptPrefix begins a line of a job's log if a pull worker could not send the result that a caller awaits.
-// The clients for Python and TypeScript write that line. A line of the log needs no new field of a settlement,
-// which a node of release 1.9 would refuse.
+// notKeptPrefix begins a line of a job's log if a pull worker could not send the result that a caller awaits. The
+// clients for Python and TypeScript write that line. They use the log because a node of release 1.9 would refuse a
+// new field in their report of the outcome.
 const notKeptPrefix = "the result was not kept: "
 
-// WhyNotKept returns why a completed job with this log has no result although its handler returned one, or "".
+// WhyNotKept searches the log of a completed job for the reason why the result of its handler was not stored. It
+// returns "" if the log gives no such reason.
 func WhyNotKept(log []string) string {
 	for _, line := range slices.Backward(log) {
 		if why, found := strings.CutPrefix(line, notKeptPrefix); found {
@@ -147,26 +155,27 @@ func WhyNotKept(log []string) string {
 	return ""
 }
 
-// The hash progress has the pull worker and the progress of an attempt only while the attempt runs. An operator
-// also wants to know which worker has completed a job, and how far a dead job had come. So the token of the last
-// attempt, in the hash lines, can have a note behind it (format 1.10):
-//
-//	<fence> <session>;[<pull worker>][;<percent> <text>]
-//
-// The worker and the progress are URL-encoded, and so is each "-" in them. Older releases take the name of the
-// node from the text before the last "-" of the session, so they ignore the note.
-
 // UnnamedWorker stands in a note for a pull worker whose name the node did not know. That can happen if the
 // worker has sent its result to another node than the one that gave it the job.
 const UnnamedWorker = "*"
 
-// LastAttempt is what the note says about the last attempt of a job that has ended.
+// LastAttempt is what is known about the last attempt of a job that has ended.
+//
+// The hash progress contains the pull worker and the progress of an attempt only while the attempt runs. But an
+// operator also wants to know which worker has completed a job, and how far a dead job had come. So a note can
+// follow the token of the last attempt in the hash lines:
+//
+//	<fence> <session>;[<pull worker>][;<percent> <text>]
+//
+// The worker and the progress are encoded with EscapeNote.
 type LastAttempt struct {
 	IsPulled bool      // a pull worker ran the attempt
 	Worker   string    // the name of that worker, if it is known
 	Progress *Progress // the last report of a dead job, or nil
 }
 
+// EscapeNote URL-encodes a part of the note that LastAttempt describes. It also encodes each "-". Older releases
+// take the name of the node from the text before the last "-", and so ignore a note that contains none.
 func EscapeNote(text string) string { return strings.ReplaceAll(url.QueryEscape(text), "-", "%2D") }
 
 // ParseLastAttemptNote reads the note from a job's value in the hash lines. The note belongs to the job only
@@ -187,6 +196,6 @@ func ParseLastAttemptNote(value string) (a LastAttempt) {
 	return a
 }
 
-// KeepOutputFor is how long a job that ends with output is kept at least, so that its followers can read
-// the last lines. lua/prelude.lua has the same time.
+// KeepOutputFor is the least time for which a job with text output is kept after its end, so that callers who
+// follow the output can read the last lines. The scripts call this time FOLLOWERS_MS.
 const KeepOutputFor = time.Minute

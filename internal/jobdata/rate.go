@@ -8,6 +8,10 @@ import (
 	"time"
 )
 
+// A queue or a group can have a rate limit, for example because its jobs call an API that allows 100 requests a
+// minute. The scripts in Redis enforce the limit for all nodes together. This file validates a rate, and converts
+// it to and from its two texts: "100/m,burst=20" for people, and "100/60000/20" for Redis.
+
 // Rate limits how fast attempts start, as a token bucket. With 100 Jobs per minute and a Burst of 20, 20 attempts
 // can start at once, and at most 120 in any minute. In general, at most Burst + t·Jobs/Per attempts start in any
 // time t. The zero value means no limit.
@@ -21,11 +25,12 @@ type Rate struct {
 
 // Limits of a rate.
 const (
-	maxRate   = 100_000 // a second
+	maxRate   = 100_000 // attempts in a second
 	maxPeriod = 366 * 24 * time.Hour
-	maxRefill = 10 * maxPeriod // of an empty bucket. Times in µs stay exact in Lua
+	maxRefill = 10 * maxPeriod // the longest time to refill an empty bucket, so that times in µs stay exact in Lua
 )
 
+// filled returns r with the defaults for Per and Burst in place of zeros.
 func (r Rate) filled() Rate {
 	if r.Jobs > 0 && r.Per >= 0 {
 		r.Per = cmp.Or(r.Per, time.Second)
@@ -34,7 +39,8 @@ func (r Rate) filled() Rate {
 	return r
 }
 
-// CheckRate returns an error that names the rule which a rate breaks. what labels the rate.
+// CheckRate returns an ErrBadInput that names the rule which r breaks, or nil. what is the name of the rate in that
+// error.
 func CheckRate(what string, r Rate) error {
 	if rule := r.brokenRule(); rule != "" {
 		return fmt.Errorf("%s %d per %v: %s%w", what, r.Jobs, cmp.Or(r.Per, time.Second), rule, BadInput)
@@ -42,6 +48,7 @@ func CheckRate(what string, r Rate) error {
 	return nil
 }
 
+// brokenRule returns the first rule that r breaks, worded for an error message, or "" if r is valid.
 func (r Rate) brokenRule() string {
 	r = r.filled()
 	switch {
@@ -94,8 +101,8 @@ func (r Rate) String() string {
 // periodWords are other spellings of units.
 var periodWords = map[string]string{"sec": "s", "second": "s", "min": "m", "minute": "m", "hour": "h", "day": "d"}
 
-// ParseRate reads a rate as people write it: 50/s, 100/m, 5/10s, 100/m,burst=20, or 0 for none.
-// what labels it in the error.
+// ParseRate parses a rate as people write it: 50/s, 100/m, 5/10s, 100/m,burst=20, or 0 for no limit. what is the
+// name of the rate in an error.
 func ParseRate(what, text string) (r Rate, err error) {
 	plain := strings.ToLower(strings.Join(strings.Fields(text), ""))
 	if plain == "0" {
@@ -107,7 +114,7 @@ func ParseRate(what, text string) (r Rate, err error) {
 	r.Per = parsePeriod(period)
 	if err == nil && hasBurst {
 		r.Burst, err = strconv.Atoi(burst)
-		r.Burst = cmp.Or(r.Burst, -1) // 0 is not the default here
+		r.Burst = cmp.Or(r.Burst, -1) // refuse burst=0, which would otherwise select the default
 	}
 	rule := r.brokenRule()
 	if err != nil || r.Per == 0 {
@@ -119,8 +126,8 @@ func ParseRate(what, text string) (r Rate, err error) {
 	return r.filled(), nil
 }
 
-// parsePeriod reads a unit, which may have a whole number before it, or a duration of Go. It
-// returns 0 for anything else.
+// parsePeriod parses the part of a rate after the slash: a unit ("m"), a whole number and a unit ("10s"), or a Go
+// duration ("1m30s"). It returns 0 for anything else.
 func parsePeriod(text string) time.Duration {
 	unit := strings.TrimLeft(text, "0123456789")
 	count, err := strconv.ParseInt(cmp.Or(text[:len(text)-len(unit)], "1"), 10, 64)
@@ -143,7 +150,8 @@ func EncodeRate(r Rate) string {
 	return fmt.Sprintf("%d/%d/%d", r.Jobs, r.Per.Milliseconds(), r.Burst)
 }
 
-// DecodeRate is the inverse of EncodeRate. Any other text is no limit.
+// DecodeRate is the inverse of EncodeRate. A text without three parts, such as "0", gives the zero Rate, which
+// means no limit.
 func DecodeRate(text string) (r Rate) {
 	parts := strings.Split(text, "/")
 	if len(parts) != 3 {

@@ -12,9 +12,9 @@ import (
 	"unicode/utf8"
 )
 
-// This file reads and writes a job's saved values, signals and waits in Redis. A handler saves values so that a
-// later attempt can resume. A signal is a value that another program sends to the job, and a wait records until
-// when the job waits for a signal. resume.go contains the calls that handlers use.
+// A handler saves values so that a later attempt can resume where it has stopped. A signal is a value that another
+// program sends to the job, and a wait records until when the job waits for a signal. This file parses the text in
+// which Redis stores all three. jobrun/resume.go contains the calls that handlers use.
 //
 // The hash "saved" of a queue has one entry for each such job, by id. The first line of an entry is
 //
@@ -44,17 +44,18 @@ const (
 
 // Kelpie saves these values itself. They do not count against the limits.
 const (
-	UnstoredName = "kelpie.unstored" // lists the calls of Once whose results could not be stored: see onceunstored.go
-	waitedName   = "kelpie.waited"   // a pull worker saves a new value here to get extra time, as Claim.beginWait does
+	UnstoredName = "kelpie.unstored" // lists the calls of Once whose results were lost: see jobrun/onceunstored.go
+	waitedName   = "kelpie.waited"   // a pull worker saves a new value here to get extra time: see beginWait in jobrun
 )
 
+// IsKelpiesName reports whether name belongs to a value that Kelpie saves itself.
 func IsKelpiesName(name string) bool { return name == UnstoredName || name == waitedName }
 
 // Saved contains the values, signals and unfinished waits of a job, by name. Each map may be nil.
 type Saved struct {
-	Values  map[string]json.RawMessage
-	Signals map[string]json.RawMessage // null: the wait has timed out
-	Waits   map[string]time.Time       // the deadlines
+	Values  map[string]json.RawMessage // the values that the handler has saved
+	Signals map[string]json.RawMessage // the signals that the job has received; null if the wait has timed out
+	Waits   map[string]time.Time       // the deadline of each wait that has not ended
 
 	last LastSave
 }
@@ -88,7 +89,7 @@ func CountNames(s Saved) int {
 	return n
 }
 
-// ResumedAt returns when a job that is not running last yielded (see ErrMove), or began or ended a wait.
+// ResumedAt returns when a job that is not running last yielded (see jobrun.ErrMove), or began or ended a wait.
 // Callers count from this time how long the job has been waiting, so that a long job that makes progress does
 // not look stuck.
 //
@@ -151,6 +152,7 @@ func PutEntry[V any](m *map[string]V, name string, v V) {
 	(*m)[name] = v
 }
 
+// The reasons why a value, a signal or a wait is refused.
 var (
 	ErrTooManyNames = fmt.Errorf("a job can have %d names of values and signals%w", MaxNames, BadInput)
 	ErrAddsJobs     = fmt.Errorf("a step with adds_to cannot save: the jobs that it has added would be lost when it goes on%w", BadInput)

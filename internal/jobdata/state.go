@@ -4,6 +4,10 @@ import (
 	"cmp"
 )
 
+// A job is always in one State. A worker takes a waiting job and makes it active, and the Outcome of that attempt
+// decides the next state. For example, after OutcomeRetry the job is delayed until its backoff has passed, and
+// after OutcomeComplete it is completed.
+
 // State is the stage that a job has reached in its life cycle.
 type State string
 
@@ -21,7 +25,7 @@ const (
 var States = []State{Waiting, Delayed, Active, Completed, Dead, Cancelled}
 
 // Outcome is the way in which an attempt ends, and decides what happens to the job next. The scripts in
-// lua/exchange use the same letters.
+// internal/store/lua/exchange use the same letters.
 type Outcome byte
 
 // The ways to end an attempt. With OutcomeComplete, OutcomeRetry and OutcomeDead, the attempt counts against the
@@ -38,7 +42,7 @@ const (
 	OutcomeLastStall Outcome = 'K' // like OutcomeStall, or an interruption, but the job has no attempt left
 )
 
-// outcomes has the name of each Outcome, and where the job is after it.
+// outcomes gives the name of each Outcome, and the state of the job after it.
 var outcomes = map[Outcome]struct {
 	name  string
 	state State

@@ -7,12 +7,18 @@ import (
 	"fmt"
 )
 
-// UniqueKey is the key of a unique job, in the form that the job's header has. It has two parts, both in
-// base64: a hash of kind and key, and then the key itself. The first part is the job's field in the Redis
-// hash unique. KeyPolicy has the rules for the key.
+// Kelpie must recognize a job, or its content, in three situations, and uses a hash for each:
+//
+//   - A producer gives a job a unique key, so that the same work is not enqueued twice: see UniqueKey.
+//   - A producer repeats a request with an idempotency key, because the first answer was lost: see Keyed.
+//   - An operator edits a job, which somebody else may have changed meanwhile: see EditVersion.
+
+// UniqueKey is the key of a unique job, as the job's header stores it. It consists of two parts, both in base64: a
+// hash of the kind and the key, and then the key itself. KeyPolicy contains the rules for the key.
 type UniqueKey string
 
-// uniqueHashLength is the length of 16 bytes in base64. The scripts have the same number.
+// uniqueHashLength is the length of the first part of a UniqueKey, which is 16 bytes in base64. The scripts use the
+// same number.
 const uniqueHashLength = 22
 
 // AppendUniqueKey appends the UniqueKey of a job.
@@ -32,9 +38,12 @@ func (k UniqueKey) ForKind(kind string) UniqueKey {
 	return UniqueKey(AppendUniqueKey(nil, kind, k.Text()))
 }
 
+// Hash returns the first part of the key, which is the job's field in the queue's hash "unique". k must not be
+// empty.
 func (k UniqueKey) Hash() string { return string(k[:uniqueHashLength]) }
 
-// EditVersion returns a text that changes when a job is edited, dies, or is retried. edit.lua has the same rule.
+// EditVersion returns a text that changes when a job is edited, dies, or is retried. An edit can name the version
+// that its user has seen, so that it does not overwrite a later change. The script edit.lua computes the same text.
 func EditVersion(h Header, s State, payload []byte) string {
 	sum := sha1.New()
 	fmt.Fprint(sum, FormatVersion, " ", h.Kind, " ", h.MaxAttempts, " ", h.Priority, " ", h.Enqueued)
@@ -46,7 +55,8 @@ func EditVersion(h Header, s State, payload []byte) string {
 	return fmt.Sprintf("%x", sum.Sum(nil))
 }
 
-// ErrChanged is the ErrWrongState of an edit whose job has another EditVersion than the caller expects.
+// ErrChanged means that an edit was refused, because the job's EditVersion is not the version that the caller
+// expects. errors.Is also matches ErrWrongState.
 var ErrChanged = fmt.Errorf("%w: the job has changed meanwhile", ErrWrongState)
 
 // Keyed identifies a job that a caller sends with an idempotency key. ID is derived from the key, and

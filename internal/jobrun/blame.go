@@ -11,7 +11,15 @@ import (
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
 )
 
-// This file describes claims and results in the terms of package blame.
+// A node with a full disk fails every job that it takes, and would use up the attempts of sound jobs. Circuit
+// breakers prevent that. Their rules are in package blame, which knows nothing of claims, so the functions here
+// translate a Claim or a Result into the facts that these rules need.
+//
+// Package blame has two words of its own. A taker is a node or a pull worker. A miss is an attempt that has ended
+// in an error, a discard, a timeout or a crash.
+//
+// The opposite case is a job that crashes its nodes. Room and Claim.Places limit how many such suspects run
+// together.
 
 // AtRisk returns a key for Fetch.Kinds that makes a claim skip the jobs of a kind that are at risk. A job is
 // at risk if it has crashed, or has failed and has one attempt left: see blame.Job. If owner is not empty,
@@ -19,8 +27,8 @@ import (
 // must be 0.
 func AtRisk(kind string, owner blame.Taker) string { return kind + "!" + string(owner) }
 
-// Lasting returns a key for Fetch.Kinds that makes a claim skip the jobs of a kind that do not expire. The limit
-// for the key must be 0.
+// Lasting returns a key for Fetch.Kinds that makes a claim skip the jobs of a kind that never expire. The limit for
+// the key must be 0.
 func Lasting(kind string) string { return kind + "!!!" }
 
 // AnyOwner is an owner for AtRisk. The key then covers all jobs at risk that can wait for another node or
@@ -36,7 +44,8 @@ func LeavesAtRisk(limits map[string]int, kind string, taker blame.Taker) bool {
 	})
 }
 
-// missPoints has the reasons of the failures that may be the fault of their taker.
+// missPoints gives the weight of each reason of a failure that may be the fault of the taker. A timeout weighs as
+// much as a crash.
 var missPoints = map[string]int8{
 	jobdata.ReasonFailed: blame.ErrorPoints, jobdata.ReasonPanic: blame.ErrorPoints, jobdata.ReasonTimeout: blame.CrashPoints, jobdata.ReasonStalled: blame.CrashPoints,
 }
@@ -64,7 +73,7 @@ func HasMissedOn(c *Claim, taker blame.Taker) bool {
 	return slices.Contains(takers, taker)
 }
 
-// misses returns the taker of each recorded miss, and whether the newest was a crash.
+// misses returns the taker of each miss in a history, newest first, and whether the newest miss was a crash.
 func misses(t jobdata.AttemptHistory) (takers []blame.Taker, isNewestCrash bool) {
 	blamed := t.Blamed()
 	for i, failure := range t.Failures() {
@@ -79,13 +88,13 @@ func misses(t jobdata.AttemptHistory) (takers []blame.Taker, isNewestCrash bool)
 	return takers, isNewestCrash
 }
 
-// StartOf returns when a job was claimed, by the clock of its queue. A fence is that time in µs.
+// StartOf returns when a job was claimed, by the clock of Redis. The fence of a claim is that time in µs.
 func StartOf(c *Claim) blame.Millis { return c.Fence / 1000 }
 
-// SetWorker names the pull worker of an attempt. The record of a failure keeps it.
+// SetWorker records which pull worker runs an attempt. If the attempt fails, the job's history keeps the name.
 func SetWorker(c *Claim, name string) { c.tries.Worker = name }
 
-// WorkerOf returns what SetWorker has noted.
+// WorkerOf returns the name that SetWorker has recorded, or "".
 func WorkerOf(c *Claim) string { return c.tries.Worker }
 
 // IsFailure reports whether the attempt ended with an error, a panic or a timeout. It is false after
@@ -102,15 +111,15 @@ func MissOf(s *Result) blame.Miss {
 	return m
 }
 
-// Crashed returns the result of a job whose process has died, as its pull worker reports. shared says that
-// the worker held another job too, which may be the cause: see stall.
+// Crashed returns the result of an attempt whose process has died, as its pull worker has reported. shared says
+// that the worker also held another job, which may be the cause: see stall.
 func Crashed(c *Claim, node string, shared bool, why error) *Result {
 	s := stall(c, c.history(), node, shared, why)
 	s.points = blame.CrashPoints
 	return s
 }
 
-// Vanished is Crashed for a job whose whole pull worker has been silent for some time.
+// Vanished is like Crashed, for an attempt whose pull worker has not been heard from for the duration silence.
 func Vanished(c *Claim, node string, shared bool, silence time.Duration) *Result {
 	return Crashed(c, node, shared, fmt.Errorf("worker %s was silent for %v", c.tries.Worker, silence))
 }
@@ -119,7 +128,7 @@ func Vanished(c *Claim, node string, shared bool, silence time.Duration) *Result
 // during two node crashes, and may have caused them.
 type Room struct {
 	Free int // unused slots for suspects
-	All  int
+	All  int // all slots for suspects, used or not
 }
 
 // room formats Suspects as an argument of the exchange script.
@@ -127,12 +136,12 @@ func (x Fetch) room() string {
 	return strconv.Itoa(max(x.Suspects.Free, 0)) + " " + strconv.Itoa(max(x.Suspects.All, 0))
 }
 
-// Places returns how many of a node's slots for suspects this job occupies, if the node has all such slots. A
-// suspect is a job that was running during at least two crashes. Any other job occupies none.
+// Places returns how many of a node's slots for suspects this job occupies. all is the number of these slots. A job
+// that is not a suspect occupies none.
 //
 // With 16 slots, a job occupies 1 after two crashes, then 2, 4 and 8, and all 16 after six crashes. With more
 // slots, the number grows faster, and also reaches all after six crashes. So a job that crashes nodes is soon the
-// only suspect on its node. lua/exchange applies the same rule.
+// only suspect on its node. internal/store/lua/exchange/claim.lua applies the same rule.
 func (c *Claim) Places(all int) int {
 	if !c.IsSuspect() {
 		return 0

@@ -7,7 +7,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// The functions of this file let a chaos run change the reply to an exchange on its way to a node.
+// A chaos run tests Kelpie by injecting faults. Some of its faults change the reply of the exchange script on its
+// way to a node: they take claims out of the reply, or put a stale claim into it. The layout of that reply is
+// private to this package (see fetch.go), so the functions that read and change it are here. A node never calls
+// them.
 
 // ClaimsOf parses a reply of the exchange script to a session, and returns its claims. The caller can
 // report their results through c.

@@ -14,29 +14,36 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
+// Each attempt begins with a Claim, which a node gets from Redis, and ends with a Result, which the node sends
+// back. The Result says what becomes of the job: it completes, runs again after a delay, returns to its queue, or
+// is dead. This file makes that decision. Claim.Settle makes it from the error that a handler has returned. Other
+// functions cover the attempts that do not get that far, because the job has expired, has no handler on this node,
+// or is interrupted by a shutdown. None of them calls Redis: Session.Fetch sends the results.
+
 // Claim is one attempt of a job, which a node has taken from a queue and now owns. The node ends the attempt by
 // sending one Result to Redis. A handler needs only the embedded Info: the methods of Claim itself are for the node.
 type Claim struct {
 	Info
-	store    *store.Store // from which a job of a flow reads its inputs
-	token    string
+	store    *store.Store // the store from which the job was claimed
+	token    string       // see Token
 	header   jobdata.Header
-	tries    jobdata.AttemptHistory
-	expired  bool          // at the time of the claim
-	reported atomic.Bool   // see MarkReported
-	broken   error         // the body cannot be read
-	putOff   time.Duration // see PutOff
-	runner   Runner
-	output   atomic.Pointer[output]
+	tries    jobdata.AttemptHistory // the job's earlier attempts
+	expired  bool                   // the job had already expired when it was claimed
+	reported atomic.Bool            // see MarkReported
+	broken   error                  // why the job's body cannot be parsed, or nil
+	putOff   time.Duration          // see PutOff
+	runner   Runner                 // see SetRunner
+	output   atomic.Pointer[output] // nil until the attempt produces output
 	call     atomic.Pointer[string] // see SetCall
 }
 
-// ScheduleOf returns the schedule that has started the job of a claim, or "".
+// ScheduleOf returns the name of the schedule that has started the job of a claim, or "".
 func ScheduleOf(c *Claim) string { return c.header.Schedule }
 
-// IsAgain reports whether a person has asked for the job of a crontab's line: by a retry, or for a past tick.
+// IsAgain reports whether the job belongs to a crontab entry, and runs because a person has asked for it: by
+// retrying the job, or by starting the run of a past tick.
 func IsAgain(c *Claim) bool {
-	isRetry := c.tries.Errors > 0 // a line has only one attempt
+	isRetry := c.tries.Errors > 0 // the job of a crontab entry has only one attempt
 	isForPastTick := c.header.Postponed != 0 && !cronqueue.IsReport(c.ID)
 	return (isRetry || isForPastTick) && cronqueue.Is(c.Queue)
 }
@@ -47,7 +54,8 @@ func (c *Claim) Stalls() int { return c.tries.Stalls }
 // Broken returns the error from parsing the job as Redis stores it, or nil if the job could be parsed.
 func (c *Claim) Broken() error { return c.broken }
 
-// newClaim parses a job from a reply of the exchange script.
+// newClaim builds a claim from a job as Redis stores it. record is the job's entry in the hash "tries", or "". If
+// the body cannot be parsed, the claim is still returned, so that the node can end the attempt: see Broken.
 func newClaim(from *store.Store, queue, session, id string, fence int64, body []byte, record string) *Claim {
 	c := &Claim{store: from, token: token(fence, session)}
 	h, payload, err := jobdata.ParseBody(body)
@@ -73,49 +81,52 @@ func token(fence int64, session string) string {
 	return string(append(append(strconv.AppendInt(b, fence, 10), ' '), session...))
 }
 
-// Result is the outcome of an attempt. It can safely be sent more than once.
+// Result says how an attempt has ended, and what Redis must do with the job. It can safely be sent more than once,
+// because Redis accepts only the first result with the attempt's token.
 type Result struct {
-	Verb  jobdata.Outcome
-	Delay time.Duration // until the job runs again
-	Err   error         // the cause of a failure
+	Verb  jobdata.Outcome // what happens to the job
+	Delay time.Duration   // until the job runs again
+	Err   error           // the cause of a failure
 
 	claim *Claim
 	tries string        // the new attempt history; "" keeps the old one
-	again bool          // sent before, with an unknown result
-	hold  time.Duration // of its group, as it was when the result was sent
+	again bool          // see Again
+	hold  time.Duration // the job's HoldOf at the time when the result was sent
 
-	signal         string // that a snooze waits for
-	isFailure      bool
-	points         int8 // see MissOf
-	unstarted      bool // it returns its tokens of the rates
-	isDeferred     bool
-	asksForExpired bool  // see Fetch.ClearsExpired
-	noRoom         error // see NoRoom
+	signal         string // the name of the signal for which a snooze waits
+	isFailure      bool   // see IsFailure
+	points         int8   // see MissOf
+	unstarted      bool   // no handler has started, so rate limits get their tokens back
+	isDeferred     bool   // see IsDeferred
+	asksForExpired bool   // see Fetch.ClearsExpired
+	noRoom         error  // see NoRoom
 }
 
-// Claim returns the attempt that ends.
+// Claim returns the attempt that this result ends.
 func (s *Result) Claim() *Claim { return s.claim }
 
-// MayWait reports whether the result can be sent a moment later: it completes a job that
-// leaves no record, and that would run again if its node died first.
+// MayWait reports whether the node may hold the result back for a moment, instead of sending it at once. That is
+// true for the completion of a job that Redis then deletes, that has no unique key, and that would simply run again
+// if its node died first.
 func (s *Result) MayWait() bool {
 	keep, _ := s.claim.header.KeepFor()
 	return s.Verb == jobdata.OutcomeComplete && keep == 0 && s.claim.header.Unique == "" && s.claim.Attempt < s.claim.MaxAttempts && s.claim.Stalls() == 0
 }
 
-// TriesAfter returns the value that a result writes to the hash tries, or "". It is for tests.
+// TriesAfter returns the history that a result writes to the hash "tries", or "" if it keeps the old one. It is for
+// tests.
 func TriesAfter(s *Result) string { return s.tries }
 
-// Again marks the result as one that may have been applied already, so that
-// a refusal is not counted as a stale attempt.
+// Again marks a result that is sent again because the outcome of the first request is unknown. Redis may have
+// applied the result already, so it does not count a refusal as a stale attempt.
 func (s *Result) Again() { s.again = true }
 
 // Released returns a result that puts the job back into its queue. The attempt does not count against
 // MaxAttempts, but still counts for rate limits.
 func (c *Claim) Released() *Result { return &Result{Verb: jobdata.OutcomeRelease, claim: c} }
 
-// Unstarted is Released for a claim that has reached no handler and no pull worker. It does not
-// count for rates. After PutOff, the result delays the job.
+// Unstarted is like Claim.Released, for a claim that has reached neither a handler nor a pull worker. Such an
+// attempt does not count for rate limits. If PutOff was called for the claim, the result delays the job.
 func Unstarted(c *Claim) *Result {
 	if c.putOff > 0 {
 		return c.deferred(c.tries, jobdata.DeferredForOutage, c.putOff)
@@ -123,8 +134,9 @@ func Unstarted(c *Claim) *Result {
 	return &Result{Verb: jobdata.OutcomeRelease, claim: c, unstarted: c.hasTokens()}
 }
 
-// deferred returns a result that delays a job whose handler has not run. It spends no attempt, and no token of a
-// rate. The history t can be large, so the result contains it only if the reason is new.
+// deferred returns a result that delays a job whose handler has not run. It counts neither against MaxAttempts nor
+// for rate limits. The history t can be large, so the result contains it only if why differs from the stored
+// Deferral.
 func (c *Claim) deferred(t jobdata.AttemptHistory, why jobdata.Deferral, delay time.Duration) *Result {
 	result := &Result{Verb: jobdata.OutcomeSnooze, Delay: delay, claim: c, unstarted: c.hasTokens(), isDeferred: true}
 	if c.tries.Deferral != why {
@@ -135,10 +147,11 @@ func (c *Claim) deferred(t jobdata.AttemptHistory, why jobdata.Deferral, delay t
 	return result
 }
 
-// IsDeferred reports whether a node has put the job of a result off: see Deferral.
+// IsDeferred reports whether a result puts its job off without an attempt: see jobdata.Deferral.
 func IsDeferred(s *Result) bool { return s.isDeferred }
 
-// hasTokens reports whether the claim may have spent tokens of rates. A claim that a test has made has no store.
+// hasTokens reports whether the claim may have taken a token from the bucket of a rate limit. Only queues with
+// groups have such buckets. A claim that a test has made has no store.
 func (c *Claim) hasTokens() bool {
 	return !c.expired && c.store != nil && optionalKeys(c.store, c.Queue) > 0
 }
@@ -158,17 +171,17 @@ func (c *Claim) Interrupted(node string, cause error) *Result {
 	return c.Stalled(node, errors.New("may run only once, and the node was cut off"))
 }
 
-// Unserved returns a result that postpones a job for which this node has no handler. The delay doubles each time
-// in a row that this happens: 1, 2, 4 and up to 60 s. The attempt counts neither against MaxAttempts nor for rate
-// limits. Store.Expedite ends the delay early.
+// Unserved returns a result that postpones a job for which this node has no handler. The delay doubles each time in
+// a row that this happens: 1, 2, 4 and up to 60 s. The attempt counts neither against MaxAttempts nor for rate
+// limits. store.Store.Expedite ends the delay early.
 func (c *Claim) Unserved() *Result {
 	d := min(time.Second<<min(c.tries.NoHandler, 6), store.MaxUnservedDelay)
 	return &Result{Verb: jobdata.OutcomeNoHandler, Delay: d, claim: c, tries: c.tries.AfterNoHandler(), unstarted: c.hasTokens()}
 }
 
-// UnservedHere is Unserved for a job that this worker must not get, although it has a handler for the kind. Another
-// worker of the queue may well be the right one, and which worker gets the job next is a matter of luck. So the delay
-// doubles only at every fourth time.
+// UnservedHere is like Unserved, for a job that one pull worker must not get although it has asked for the kind.
+// Another worker of the queue may be able to run the job, and chance decides which worker claims it next. So the
+// delay doubles only every fourth time.
 func (c *Claim) UnservedHere() *Result {
 	result := c.Unserved()
 	result.Delay = min(time.Second<<min(c.tries.NoHandler/4, 6), store.MaxUnservedDelay)
@@ -232,7 +245,8 @@ func (c *Claim) Settle(node string, err error) *Result {
 	s.points = missPoints[reason]
 	s.isFailure = s.points > 0
 	switch {
-	case !s.isFailure && c.broken == nil: // the job is dead at once, which may be the fault of its taker too
+	// a discard or an undecodable payload may be the fault of the node or worker too
+	case !s.isFailure && c.broken == nil:
 		s.points = blame.ErrorPoints
 	case reason == jobdata.ReasonFailed && metFullQueue(err, message):
 		s.points, o = 0, cmp.Or(o, &handlerResult{delay: c.fullQueueDelay()})
@@ -268,11 +282,11 @@ func (e *PanicError) Error() (s string) {
 
 var errUndecodable = errors.New("payload cannot be decoded")
 
-// Undecodable marks err as a payload that cannot be decoded. The job gets no retry, which would fail in the
-// same way. It is dead, unless its node puts it off for another release: see unreadable.go.
+// Undecodable wraps err to say that the job's payload cannot be decoded. The job is not retried, because a retry
+// would fail in the same way. It is dead, unless its node puts it off for another release: see unreadable.go.
 func Undecodable(err error) error { return fmt.Errorf("%w: %w", errUndecodable, err) }
 
-// text returns err.Error(), and survives a panic in that method.
+// text returns err.Error(). The error comes from a user's code, so text recovers from a panic in that method.
 func text(err error) (s string) {
 	defer func() {
 		if v := recover(); v != nil {
@@ -282,8 +296,8 @@ func text(err error) (s string) {
 	return err.Error()
 }
 
-// Fit returns how many of these results fit in one request: at most MaxSettle and 1 MiB of
-// attempt history and output, but at least one.
+// Fit returns how many of these results, counted from the first, fit into one Fetch. A Fetch carries at most
+// MaxSettle results, and 1 MiB of attempt history and output. The first result always fits.
 func Fit(all []*Result) int {
 	n, bytes := 0, 0
 	for _, s := range all {

@@ -23,11 +23,13 @@ type Definition struct {
 	Backoff     jobdata.Backoff
 }
 
-// minAheadTimeout is MIN_AHEAD_TIMEOUT_MS of lua/exchange/claim.lua.
+// minAheadTimeout is the shortest timeout with which a job may be prefetched. It equals MIN_AHEAD_TIMEOUT_MS in
+// internal/store/lua/exchange/claim.lua.
 const minAheadTimeout = 10 * time.Second
 
-// ForbidsPrefetch reports whether a job with these options could lose something while it waits for a slot.
-// The script that claims jobs has the same rule for the options in a header.
+// ForbidsPrefetch reports whether a job with these options must not be claimed before a slot is free for it. A job
+// with one attempt would be dead if its worker crashed meanwhile, and a job with a short timeout could use up its
+// time. The script that claims jobs applies the same rule to the options in a header.
 func (d Definition) ForbidsPrefetch() bool {
 	isShort := 0 < d.Timeout && d.Timeout < minAheadTimeout
 	return d.MaxAttempts == 1 || isShort
@@ -70,8 +72,9 @@ func RefuseRepeat(c *Claim) error {
 	return Discard(errors.New("may run only once, and a worker had it before"))
 }
 
-// StoreDefinitions writes what Apply has changed into the headers of the jobs. It needs at least one claim, and
-// all must be of one queue. It returns AckSettled for each claim that may start, and AckStale for the others.
+// StoreDefinitions writes what Apply has changed into the headers of the jobs. It needs at least one claim, and all
+// claims must belong to the same queue. It returns store.AckSettled for each claim that may start, and
+// store.AckStale for the others.
 func StoreDefinitions(ctx context.Context, c *store.Store, claims ...*Claim) ([]store.Ack, error) {
 	var args []any
 	for _, claim := range claims {

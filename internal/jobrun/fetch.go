@@ -13,20 +13,28 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// Session claims jobs and reports results for one run of a node. It is safe for
-// concurrent use. A queue may have two requests in flight. Redis executes them in the
-// order of their sequence numbers and refuses one that arrives late.
+// A busy node keeps asking Redis for two things: to record the results of its finished attempts, and to hand out
+// jobs for its free slots. Session.Fetch does both in one round trip, by calling the exchange script. This file
+// encodes the arguments of that script and parses its reply. internal/store/lua/exchange/start.lua describes both
+// formats.
+//
+// A request can arrive late, and its reply can be lost, so that the node owns jobs of which it knows nothing.
+// Therefore each request has a sequence number, by which Redis refuses a late one. And Held, Lookup and HandBack
+// let a node compare the jobs that it owns in Redis with the jobs that it runs.
+
+// Session claims jobs and reports results for one life of a node. It is safe for concurrent use. Up to two requests
+// for each queue may be in flight. Redis refuses a request that arrives after one with a higher sequence number.
 type Session struct {
 	c  *store.Store
 	id string
 
 	mu    sync.Mutex
-	turns map[string]*Sequence
+	turns map[string]*Sequence // by queue
 }
 
-// Sequence numbers the commands of a session to one queue. N is the last number used.
+// Sequence numbers the commands that a session sends to one queue. N is the last number that was used.
 type Sequence struct {
-	head []any // the start of each command
+	head []any // the first arguments of each command: the script and its keys
 
 	mu    sync.Mutex
 	N     int64
@@ -49,16 +57,15 @@ func (t *Sequence) begin() (command []any) {
 	return append(command, t.head...)
 }
 
-// recycle takes the memory of a command back.
+// recycle keeps the memory of a finished command for a later command.
 func (t *Sequence) recycle(command []any) {
-	clear(command) // it points to finished jobs
+	clear(command) // so that its pointers do not keep finished jobs in memory
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.spare = append(t.spare, command[:0])
 }
 
-// NewSession returns the session with an id, which must be new at every
-// start of a node. It does no I/O.
+// NewSession returns a session with the given id, which must be new at every start of a node. It does no I/O.
 func NewSession(c *store.Store, id string) (*Session, error) {
 	if err := jobdata.CheckName("session", id); err != nil {
 		return nil, err
@@ -69,6 +76,7 @@ func NewSession(c *store.Store, id string) (*Session, error) {
 // ID returns the session id.
 func (s *Session) ID() string { return s.id }
 
+// Sequence returns the session's Sequence for a queue, and creates it at the first call.
 func (s *Session) Sequence(queue string) *Sequence {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -78,55 +86,56 @@ func (s *Session) Sequence(queue string) *Sequence {
 	return s.turns[queue]
 }
 
-// Fetch is one request to a queue: results to report, and how many jobs to claim. The
-// caller must not change the results before the reply.
+// Fetch is one request to a queue. It contains the results to report, and says which jobs to claim. The caller must
+// not change the results until the reply has come.
 type Fetch struct {
-	Settle []*Result
-	Want   int  // claims, at most
-	Bye    bool // the last one of this session
-	Bytes  int  // bound of the bodies claimed, at least one job; default 1 MiB
+	Settle []*Result // the results to report
+	Want   int       // how many jobs to claim at most
+	Bye    bool      // this is the session's last request to the queue
+	Bytes  int       // limits the total size of the claimed jobs, but not the first job; default 1 MiB
 
-	// Suspects limits the claims of jobs that ran during two crashes. Those over the limit are
-	// postponed; with the zero value all of them are.
+	// Suspects limits the claims of jobs that were running during two crashes. Redis postpones the suspects for
+	// which the node has no room. With the zero value, it postpones all suspects.
 	Suspects Room
 
-	// Kinds limits the claims of some kinds. Redis passes over the jobs of a kind at its limit,
-	// and they keep their position. With the limit 0, the key AnyKind excludes all kinds that are
-	// not named, and a key from AtRisk excludes only some jobs of a kind.
+	// Kinds limits how many jobs of some kinds are claimed. Redis skips the jobs of a kind that has reached its
+	// limit, and these jobs keep their position. With the limit 0, the key jobdata.AnyKind excludes all kinds that
+	// are not named, and a key from AtRisk or Lasting excludes only some jobs of a kind.
 	Kinds map[string]int
 
-	// Ahead is how many further jobs to prefetch. They follow the first Want claims, and wait on
-	// the node for a free slot. ahead_rules in lua/exchange/claim.lua says which jobs may wait. A
-	// queue with groups gives none.
+	// Ahead is how many further jobs to prefetch. They follow the first Want claims, and wait for a free slot.
+	// ahead_rules in internal/store/lua/exchange/claim.lua says which jobs may wait. Nothing is prefetched from a
+	// queue with groups.
 	Ahead    int
 	NotAhead []string // kinds that must not be prefetched
 
-	// ClearsExpired lets Redis give expired jobs beyond Want and Ahead, because the caller needs no slot to cancel
-	// them. That happens only if Settle reports expired jobs: for each, up to moreExpired further ones are claimed.
-	// So a worker with one slot gets 9 expired jobs, then 73, then 400 with each request, while a queue with a few
-	// expired jobs pays little for the search. A queue with groups or with a limit of active jobs gives none.
+	// ClearsExpired lets Redis hand out expired jobs beyond Want and Ahead, because the caller needs no slot to
+	// cancel them. For each expired job that Settle reports, Redis claims up to 8 more (moreExpired). So a worker
+	// with one slot gets 9 expired jobs, then 73, and then 400 with each request, while a queue with few expired
+	// jobs pays little for the search. The field has no effect in a queue with groups or with a limit of active
+	// jobs.
 	ClearsExpired bool
 
-	Terms *store.ClaimTerms // of durable leases; may be nil
+	Terms *store.ClaimTerms // the terms of durable leases for the claimed jobs, or nil
 }
 
 // FetchReply is the reply to a Fetch.
 type FetchReply struct {
-	Verdicts []store.Ack // of each result
+	Verdicts []store.Ack // the answer to each result in Fetch.Settle
 	Claims   []*Claim
 	Gone     bool          // the session was declared dead: nothing was claimed
 	Paused   bool          // the queue is paused: nothing was claimed
 	Limited  bool          // the queue has a limit of active jobs, or groups
 	Cancel   []string      // ids of jobs that this session runs and must cancel
-	Backlog  int           // jobs that wait; 0 if all of them are throttled
-	Next     time.Duration // until the next delayed job is due; negative if none is
-	Passed   []string      // kinds at their limit with waiting jobs, if fewer jobs were claimed than wanted
-	Again    time.Duration // the session must send a Fetch within this time, also if it wants no job; 0: no need
-	At       time.Time     // by Redis's clock
+	Backlog  int           // how many jobs are waiting; 0 if all of them are throttled
+	Next     time.Duration // the time until the next delayed job is due; negative if there is none
+	Passed   []string      // the kinds whose jobs were skipped, if fewer jobs were claimed than wanted
+	Again    time.Duration // if not 0, the session must fetch again within this time, even if it wants no job
+	At       time.Time     // the time of the reply, by Redis's clock
 
-	heldBack HeldBack
-	more     int64
-	standby  bool
+	heldBack HeldBack // see HeldBackOf
+	more     int64    // see MoreToRead and OutOfSight
+	standby  bool     // see IsStandby
 }
 
 // moreExpired is explained at Fetch.ClearsExpired.
@@ -135,18 +144,17 @@ const moreExpired = 8
 // MaxSettle is how many results a Fetch may carry.
 const MaxSettle = 500
 
-// Fetch reports results and claims jobs in one round trip. A queue may have two Fetches
-// in flight.
+// Fetch reports results and claims jobs in one round trip. Up to two Fetches for a queue may be in flight. Three
+// errors need special handling:
 //
-//   - ErrOvertaken: the later Fetch arrived first, and Redis has ignored this one. The caller
-//     sends the results again.
-//   - ErrStale: Redis has seen a higher sequence number. A copy of this Fetch may have been
-//     applied before.
-//   - An error for which IsUnknown is true: the Fetch may have been applied.
+//   - jobdata.ErrOvertaken: the later Fetch arrived first, and Redis has ignored this one. The caller sends the
+//     results again.
+//   - jobdata.ErrStale: Redis has seen a higher sequence number, but may have applied a copy of this Fetch before.
+//   - An error for which store.IsUnknown is true: Redis may have applied the Fetch.
 //
-// After the last two the caller waits until no Fetch is in flight. Then it sends the
-// results again, marked with Result.Again, and claims nothing. After the reply it
-// compares its claims in Redis with the jobs that it runs.
+// After either of the last two, the session may own jobs that it has never received. So the caller waits until no
+// Fetch is in flight. Then it sends the results again, marked with Result.Again, and claims nothing. After that
+// reply, it compares its claims in Redis (see Held) with the jobs that it runs.
 func (s *Session) Fetch(ctx context.Context, queue string, x Fetch) (*FetchReply, error) {
 	if len(x.Settle) > MaxSettle {
 		return nil, store.Wrap("exchange", queue, "", fmt.Errorf("%d settlements: must be at most %d%w", len(x.Settle), MaxSettle, jobdata.BadInput))
@@ -160,7 +168,10 @@ func (s *Session) Fetch(ctx context.Context, queue string, x Fetch) (*FetchReply
 	return s.parseReply("exchange", queue, r, len(x.Settle))
 }
 
-// exchange completes the command with the number n, and sends it.
+// exchange appends the keys and arguments of x to the command with the sequence number n, and sends the command.
+//
+// The script has optional keys, which most requests do not need. Their order is fixed, so exchange only has to find
+// out how many of them this request needs.
 func (s *Session) exchange(ctx context.Context, queue string, t *Sequence, n int64, command []any, x Fetch) (store.Reply, error) {
 	optional := optionalKeys(s.c, queue)
 	if x.Terms != nil {
@@ -186,10 +197,11 @@ func (s *Session) exchange(ctx context.Context, queue string, t *Sequence, n int
 	return r, err
 }
 
-// outputKeys is how many of the optional keys of the exchange script output and terms need.
+// outputKeys is how many of the script's optional keys a request needs if it carries output or the terms of leases.
 const outputKeys = 6
 
-// groupKeys is how many of the optional keys of the exchange script groups need: all but adds.
+// groupKeys is how many of the script's optional keys a queue with groups needs. That is all but the last key, the
+// hash "adds".
 var groupKeys = len(store.ExchangeScript.Optional) - 1
 
 // optionalKeys returns how many of the optional keys of the exchange script a queue needs.
@@ -200,7 +212,8 @@ func optionalKeys(c *store.Store, queue string) int {
 	return 0
 }
 
-// withGroupKeys repeats an exchange with all keys, since its queue has become a grouped one.
+// withGroupKeys repeats a command with all optional keys. The script asks for that with the status MORE, if the
+// queue has groups and the command lacks their keys. The store remembers this for later commands.
 func withGroupKeys(ctx context.Context, c *store.Store, queue string, command []any) (store.Reply, error) {
 	c.SetGrouped(queue, true)
 	all := store.ExchangeScript.AddOptional(store.ExchangeScript.Head(c.Keys, queue), c.Keys, queue, len(store.ExchangeScript.Optional))
@@ -224,8 +237,8 @@ func (s *Result) optionalKeys() int {
 	return 0
 }
 
-// args appends the result as arguments of the exchange script. Pointers avoid a copy of the
-// strings.
+// args appends the result as three arguments of the exchange script: the job's id, the token, and the act (see act)
+// with its optional prefixes. The first two are pointers, so that the strings are not copied.
 func (s *Result) args(to []any) []any {
 	if s.isUsualLease() {
 		return append(to, &s.claim.ID, &s.claim.token, endsUsualLease)
@@ -248,7 +261,8 @@ func (s *Result) args(to []any) []any {
 // leavesNothing encodes the most common result: complete the job and delete it.
 var leavesNothing any = "C"
 
-// act encodes the outcome for the exchange script.
+// act encodes what the script must do with the job, as "<verb> <delay ms> <class> <history>". For a completed job,
+// the delay is how long the job is kept, and the class "h" keeps only its header.
 func (s *Result) act() any {
 	delay, class := jobdata.Millis(s.Delay), strconv.Itoa(9-s.claim.Priority)
 	if s.Verb == jobdata.OutcomeComplete {
@@ -274,7 +288,7 @@ func (s *Result) act() any {
 	return letter + " " + strconv.FormatInt(delay, 10) + " " + class + " " + s.tries
 }
 
-// mode is Bye, Ahead and Terms as the script takes them.
+// mode encodes Bye, Ahead, NotAhead and Terms as one argument of the script.
 func (x Fetch) mode() string {
 	if x.Ahead <= 0 && x.Terms == nil || x.Bye {
 		return store.Flag(x.Bye)
@@ -282,7 +296,7 @@ func (x Fetch) mode() string {
 	return "a" + strconv.Itoa(max(x.Ahead, 0)) + " " + strings.Join(x.NotAhead, " ") + " " + x.Terms.Encode()
 }
 
-// bounds is Kinds as the script takes it.
+// bounds encodes Kinds as one argument of the script.
 func (x Fetch) bounds() string {
 	var b strings.Builder
 	for kind, n := range x.Kinds {
@@ -291,11 +305,11 @@ func (x Fetch) bounds() string {
 	return b.String()
 }
 
-// The places in the reply of the exchange script, behind its status. See REPLY in
-// lua/exchange/start.lua.
+// The indexes of the parts in a reply of the exchange script. Index 0 is the status. REPLY in
+// internal/store/lua/exchange/start.lua explains each part.
 const (
 	replyTime     = iota + 1 // Redis's clock, in ms
-	replyVerdicts            // STALE: "1" if the command was never carried out
+	replyVerdicts            // with the status STALE: "1" if the command was never carried out
 	replyClaims
 	replyPaused
 	replyCancel
@@ -311,7 +325,8 @@ const (
 	replyStandby
 )
 
-// parseReply reads the reply to a request with settled results. op is the call that sent them.
+// parseReply parses a reply of the exchange script. settled is how many results the request has carried, and op
+// names the call in an error.
 func (s *Session) parseReply(op, queue string, r store.Reply, settled int) (*FetchReply, error) {
 	s.c.ClockOf(queue).Saw(r.Int(replyTime))
 	verdicts, claims, fence, records := r.Str(replyVerdicts), r.List(replyClaims), r.Int(replyFence), r.List(replyTries)
@@ -366,9 +381,9 @@ func (s *Session) Held(ctx context.Context, queue string) (map[string]string, er
 	return held, nil
 }
 
-// HandBack returns a result that releases a job which this session holds
-// and does not run; id and token are from Held. The job goes to the head of its
-// priority, or of the default priority if its body cannot be read. The job counts as not started.
+// HandBack returns a result that releases a job which this session owns but does not run, for example because the
+// reply with its claim was lost. id and token come from Held. The job counts as not started. It returns to the
+// front of the jobs with its priority, or with the default priority if its body cannot be read.
 func (s *Session) HandBack(ctx context.Context, queue, id, token string) (*Result, error) {
 	body, err := s.c.Redis.HGet(ctx, s.c.Keys.Of(queue, "jobs"), id).Bytes()
 	if err != nil && !store.IsNil(err) {
@@ -383,7 +398,7 @@ func (s *Session) HandBack(ctx context.Context, queue, id, token string) (*Resul
 	return Unstarted(claim), nil
 }
 
-// Lookup says which of these claims this session still holds.
+// Lookup reports for each of these claims whether it still owns its job in Redis.
 func (s *Session) Lookup(ctx context.Context, queue string, claims []*Claim) ([]bool, error) {
 	held := make([]bool, len(claims))
 	if len(claims) == 0 {
@@ -411,6 +426,7 @@ func (c *Claim) Token() string { return c.token }
 // reserved, and delete the terms of its lease.
 var endsUsualLease any = "+6 p 0 0\tC " + strconv.FormatInt(jobdata.KeepIDFor.Milliseconds(), 10) + " h "
 
+// isUsualLease reports whether endsUsualLease encodes this result, which saves building the same text for each job.
 func (s *Result) isUsualLease() bool {
 	c, h := s.claim, &s.claim.header
 	return c.reported.Load() && c.output.Load() == nil && s.Verb == jobdata.OutcomeComplete && !s.again && s.tries == "" &&

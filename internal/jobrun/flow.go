@@ -10,13 +10,18 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
+// The handler of a job in a flow can read the results of earlier steps, and can add jobs to a step. Package
+// queue/flow offers these calls to users, and the functions here give it the facts that only the Claim has. Added
+// jobs stay in memory, and go to Redis together with the result of the attempt. So an attempt that fails adds
+// nothing, and its retry cannot add the same jobs twice.
+
 // Attempt is the job that a handler receives: an *Info, or a pointer to a struct that embeds Info, such as
 // queue.Job. A function that takes an Attempt therefore accepts jobs with any type of input.
 type Attempt interface{ info() *Info }
 
 func (i *Info) info() *Info { return i }
 
-// MarkOf returns the mark of a job, or the zero value if it belongs to no flow.
+// MarkOf returns the flow and the step to which a job belongs, or the zero value if the job belongs to no flow.
 func MarkOf(a Attempt) jobdata.FlowMark {
 	if c := a.info().claim; c != nil && c.header.Flow != nil {
 		return *c.header.Flow
@@ -30,7 +35,8 @@ func IsInput(a Attempt) bool {
 	return c != nil && c.header.IsInput
 }
 
-// IsAwaited reports whether the caller of the enqueue has asked for the job's end and result.
+// IsAwaited reports whether the caller of the enqueue has asked for the job's end and result. It is false for the
+// job of a flow, which only its flow awaits.
 func IsAwaited(a Attempt) bool {
 	c := a.info().claim
 	return c != nil && c.header.Await && c.header.Flow == nil
@@ -77,13 +83,14 @@ func AddedBy(a Attempt) (added []jobdata.AddedJob) {
 	return added
 }
 
-// writesAdds reports whether the result must write the hash adds.
+// writesAdds reports whether the result must write an entry in the hash "adds": see jobdata.FlowMark.
 func (s *Result) writesAdds() bool {
 	m := s.claim.header.Flow
 	return m != nil && s.Verb == jobdata.OutcomeComplete && (m.Inputs || m.AddsTo != nil)
 }
 
-// encodeAdds returns a value of adds without its first word, behind its size and a space.
+// encodeAdds encodes the added jobs for the exchange script. It returns a size, a space, and the entry for the hash
+// "adds" without its first word, the time of the enqueue.
 func encodeAdds(fence int64, added []jobdata.AddedJob) string {
 	b := strconv.AppendInt(nil, fence, 10)
 	for _, job := range added {

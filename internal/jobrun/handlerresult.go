@@ -8,31 +8,37 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
-// Snooze ends an attempt without spending it: the job runs again after d with
-// the same attempt number.
+// A handler returns only an error. Normally nil completes the job, and any other error retries it after its
+// backoff. But a handler may know better: the job should run again in an hour, or no retry can ever succeed. It
+// then returns one of the special errors that this file creates, and Claim.Settle turns that error into the outcome
+// which it asks for.
+
+// Snooze returns an error that ends an attempt without spending it. The job runs again after d, with the same
+// attempt number.
 func Snooze(d time.Duration) error {
 	return &handlerResult{verb: jobdata.OutcomeSnooze, delay: max(d, 0), exact: true}
 }
 
-// SnoozeForTurn is Snooze for a job that has found no turn in a handler of many jobs. Its record says so.
+// SnoozeForTurn is like Snooze, for a job that has waited in vain for its turn: its handler of many jobs (see
+// call.go) is already running as many calls as it may. The job's history records this reason.
 func SnoozeForTurn(d time.Duration) error {
 	return &handlerResult{verb: jobdata.OutcomeSnooze, delay: max(d, 0), exact: true, forTurn: true}
 }
 
-// RetryIn fails the attempt because of err and runs the job again after exactly
-// d, unless this was its last attempt.
+// RetryIn returns an error that fails the attempt because of err. The job runs again after exactly d, unless this
+// was its last attempt.
 func RetryIn(d time.Duration, err error) error {
 	return &handlerResult{verb: jobdata.OutcomeRetry, delay: max(d, 0), exact: true, err: err}
 }
 
-// RetryAfter fails the attempt because of err. The job runs again after d or its own
-// backoff, whichever is longer. It suits a Retry-After header.
+// RetryAfter is like RetryIn, but the job waits for d or for its own backoff, whichever is longer. It suits the
+// HTTP header Retry-After.
 func RetryAfter(d time.Duration, err error) error {
 	return &handlerResult{verb: jobdata.OutcomeRetry, delay: max(d, 0), err: err}
 }
 
-// Discard fails the attempt because of err. The job is dead at once, even if it has
-// attempts left.
+// Discard returns an error that fails the attempt because of err. The job is dead at once, even if it has attempts
+// left.
 func Discard(err error) error { return &handlerResult{verb: jobdata.OutcomeDead, err: err} }
 
 // handlerResult is an error with which a handler chooses what happens to its job.
@@ -42,12 +48,12 @@ type handlerResult struct {
 	exact bool // ignore the job's backoff
 	err   error
 
-	signal  string // that a snooze waits for
+	signal  string // the name of the signal for which a snooze waits
 	forTurn bool   // see SnoozeForTurn
-	stopped bool   // a release is an interruption
+	stopped bool   // the release counts as an interruption: see Stopped
 	noRoom  bool   // see NoRoom
 
-	unreadable string // the error of a payload: see PutOffUnreadable
+	unreadable string // why the payload could not be decoded: see PutOffUnreadable
 }
 
 func (o *handlerResult) Error() string {
@@ -75,7 +81,7 @@ func OutcomeOf(err error) (jobdata.Outcome, time.Duration) {
 		return jobdata.OutcomeComplete, 0
 	case IsUnreadable(err):
 		return jobdata.OutcomeDead, 0
-	case chosen && o.verb == jobdata.OutcomeRelease: // no failure, and released programs know only four outcomes
+	case chosen && o.verb == jobdata.OutcomeRelease: // not a failure, and users' programs know only four outcomes
 		return jobdata.OutcomeSnooze, 0
 	case chosen:
 		return o.verb, min(o.delay, jobdata.MaxDelay)
@@ -83,9 +89,9 @@ func OutcomeOf(err error) (jobdata.Outcome, time.Duration) {
 	return jobdata.OutcomeRetry, 0
 }
 
-// NoRoom returns the error of a handler that could not begin its work, because its node lacks a resource that
-// running jobs hold. The job returns to its queue and spends no attempt, also if it has only one. The node logs
-// why, and takes fewer jobs for a while.
+// NoRoom returns the error of a handler that could not begin its work, because running jobs have used up a resource
+// of its node, such as file descriptors. The job returns to its queue and spends no attempt, even if it has only
+// one. The node logs why, and takes fewer jobs for a while.
 func NoRoom(why error) error {
 	return &handlerResult{verb: jobdata.OutcomeRelease, err: why, noRoom: true}
 }

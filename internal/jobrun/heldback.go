@@ -8,6 +8,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
+// A Fetch can return no job although the queue is not empty. The queue may be paused or at a limit, or its jobs may
+// be of kinds that the caller does not take. To an idle worker, all of these look like an empty queue. This file
+// reads the cause from the reply, so that the worker can be told why it gets nothing, and the node knows whether
+// another Fetch would help.
+
 // HeldBack says how many jobs are waiting although a Fetch claimed none, and why.
 type HeldBack struct {
 	Jobs   int
@@ -28,7 +33,7 @@ func (w *HeldBack) OtherKinds(named []string) []string {
 	return kinds[:min(len(kinds), 20)]
 }
 
-// heldBy has the causes. Those that end by themselves come first.
+// heldBy lists the values of HeldBack.HeldBy. The causes that end by themselves come first, and Add prefers them.
 var heldBy = []string{"rate", "limit", "groups", "pause", "kinds"}
 
 // HeldBackOf returns how many waiting jobs a Fetch could not claim, and why. The result is zero if the
@@ -39,7 +44,7 @@ func HeldBackOf(r *FetchReply) HeldBack { return r.heldBack }
 // Fetch continues from there, so the caller should send it soon.
 func MoreToRead(r *FetchReply) bool { return r.more == 1 }
 
-// OutOfSight reports whether a Fetch gave up skipping jobs that it could not take (see Obstacle). The next
+// OutOfSight reports whether a Fetch gave up skipping jobs that it could not take (see store.Obstacle). The next
 // Fetch will get no further.
 func OutOfSight(r *FetchReply) bool { return r.more == 2 }
 
@@ -47,7 +52,7 @@ func OutOfSight(r *FetchReply) bool { return r.more == 2 }
 // for fetching when the queue's next timer is due. The others stand by in case it dies.
 func IsStandby(r *FetchReply) bool { return r.standby }
 
-// parseHeldBack reads HeldBack from a reply. out has its other parts.
+// parseHeldBack reads HeldBack from the reply r. out contains the parts of r that are already parsed.
 func parseHeldBack(out *FetchReply, r store.Reply) HeldBack {
 	throttled, cause, _ := strings.Cut(r.Str(replyThrottled), " ")
 	jobs := out.Backlog

@@ -7,6 +7,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
+// Info is the view that a user's code has of a running job, while the Claim around it is for the node. Its fields
+// are copied from the job's header and history when the job is claimed. Further methods of Info are in output.go
+// (progress, log and result), outputwriter.go (text output) and resume.go (saved values and signals).
+
 // HoldGroup pauses this job's group: once this attempt has ended, no job of the group starts for the duration d,
 // which is capped at 24 hours. Use it when an external service answers "too many requests". If a group is held
 // several times, the hold that ends last applies.
@@ -48,9 +52,9 @@ type Info struct {
 	Meta       jobdata.Meta  // the key-value metadata that the job was enqueued with
 	Flow, Step string        // the id of the job's flow and the name of its step, or "" outside a flow
 
-	backoff jobdata.Backoff     // zero: the default
+	backoff jobdata.Backoff     // see Backoff
 	clock   *store.ClockReading // the last reading of Redis's clock; nil in tests of handlers
-	claim   *Claim              // takes result, progress and log; nil in an Info that a test has made
+	claim   *Claim              // collects the attempt's output; nil in an Info that a test has made
 }
 
 // Now returns the current time by Redis's clock, so the time is right even if the local clock is wrong. Now does

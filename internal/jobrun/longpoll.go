@@ -10,21 +10,25 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// PollAhead is how far the sequence number of a long poll is above the session's last one. It is larger
+// An idle node should start a new job at once, without asking Redis again and again. So it blocks on a list in
+// Redis, into which the scripts put a wake token when a job can start. WaitForJobs only waits, on several queues,
+// and the node then sends a Fetch. Poll sends the wait and the Fetch for one queue together, which saves a round
+// trip.
+
+// PollAhead is how far the sequence number of a long poll lies above the last number of its session. Redis runs the
+// poll only when its wait ends, and would refuse it after a request with a higher number. So PollAhead is larger
 // than the number of requests that a session can send during one poll.
 const PollAhead = 1 << 20
 
-// Poll is a long poll: a Fetch without results that waits in Redis until the queue has a
-// job or wait is over. So an idle node gets its next job after one trip; WaitForJobs and
-// Fetch take two.
+// Poll is a long poll: a Fetch without results that waits in Redis until the queue has a job, or until the time
+// wait has passed. So an idle node gets its next job after one round trip, where WaitForJobs and Fetch take two.
 //
-// Poll uses a connection of the client on. To cancel it, close that client; its outcome
-// is then unknown. wait is in whole seconds, at least one, and must be shorter than the
-// read time-out of that client. A queue may have one poll at a time, in addition to its
-// other requests.
+// Poll blocks a connection of the Store passed as on. To cancel the poll, close that Store's client; the outcome of
+// the poll is then unknown. wait is in whole seconds, at least one, and must be shorter than the read timeout of
+// that client. A queue may have one poll at a time, in addition to its other requests.
 //
-// The errors are those of Fetch. ErrOvertaken can also mean that Redis does not know this
-// session in the queue: the caller then sends a Fetch.
+// Poll returns the same errors as Fetch. jobdata.ErrOvertaken can also mean that Redis does not know this session
+// in the queue yet. The caller then sends a Fetch.
 func (s *Session) Poll(ctx context.Context, on *store.Store, queue string, x Fetch, wait time.Duration) (*FetchReply, error) {
 	t := s.Sequence(queue)
 	n, command := t.ahead()
@@ -51,7 +55,7 @@ func afterWake(ctx context.Context, c *store.Store, queue string, exchange []any
 	made := pipe.Do(ctx, exchange...)
 	store.SendPipeline(ctx, pipe)
 	if err := token.Err(); err != nil && !store.IsNil(err) {
-		return nil, err // it did not wait; trying again at once would never end
+		return nil, err // the wait has failed, and a caller that saw no error would poll again without a pause
 	}
 	if store.IsNoScript(made.Err()) {
 		return store.ExchangeScript.Call(ctx, c.Redis, exchange)
@@ -78,8 +82,8 @@ func (t *Sequence) skip(n int64) {
 	t.N = max(t.N, n)
 }
 
-// WaitForJobs is like Store.WaitForJobs, and blocks a connection of the Store passed as on. To end it early,
-// call EndWait. On a cluster, cancel ctx instead.
+// WaitForJobs is like store.Store.WaitForJobs, and blocks a connection of the Store passed as on. To end it early,
+// call EndWait. On a Redis Cluster, cancel ctx instead.
 func (s *Session) WaitForJobs(ctx context.Context, on *store.Store, queues []string, wait time.Duration) (string, error) {
 	return on.WaitForJobs(ctx, queues, wait, s.waitKey())
 }
@@ -118,4 +122,5 @@ func (s *Session) EndWait(ctx context.Context) error {
 	}))
 }
 
+// waitKey returns the key of the list through which EndWait wakes this session.
 func (s *Session) waitKey() string { return s.c.Keys.Shared("wait:" + s.id) }

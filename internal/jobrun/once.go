@@ -23,8 +23,8 @@ import (
 // at the first error. A function that was cancelled halfway would run again. So these errors are delayed until
 // the running calls of Once have finished. Identifiers call a running call "open".
 
-// Once returns the value that the job has saved under name. If there is none, Once calls f and saves the
-// result. queue.Once documents it for users.
+// Once returns the value that the job has saved under name. If there is none, Once calls f and saves the result.
+// The comment of queue.Once explains it to users.
 //
 // An attempt may use each name only once, because a second call, as in a loop, would silently get the result of
 // the first call. The name becomes free again if the call fails before f has succeeded.

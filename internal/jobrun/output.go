@@ -14,6 +14,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
+// While a handler runs, it can report its progress, write log lines and set a result. These calls must not make the
+// handler wait for Redis, so they only change a struct in memory. The node sends new progress and log lines in the
+// background, with ReportClaims. Whatever is left at the end goes to Redis together with the Result of the attempt.
+// jobdata/output.go describes how Redis stores all this.
+
 // output contains what the handler of one attempt has produced: its result, progress and log, the jobs that it
 // has added to its flow, and the state of its calls of Save, Once and WaitFor (see resuming). Most attempts have
 // no output.
@@ -21,17 +26,17 @@ type output struct {
 	mu       sync.Mutex
 	result   []byte
 	progress *jobdata.Progress
-	log      []string      // the last lines
-	logged   int           // counts all lines
+	log      []string      // the last jobdata.MaxLogLines lines
+	logged   int           // counts all lines, including those that log has dropped
 	changes  int           // counts the calls of Progress and Log
-	sent     outputCounts  // at the last report that Redis has answered
-	hold     time.Duration // of the job's group
+	sent     outputCounts  // the two counts at the last report that Redis has answered
+	hold     time.Duration // how long the job's group must pause: see Info.HoldGroup
 
-	text        *outputWriter // nil unless the handler has asked for it
-	hasReturned bool          // the handler
+	text        *outputWriter // nil unless the handler has called Info.Output
+	hasReturned bool          // the handler has returned, so further text is dropped
 
-	added      []jobdata.AddedJob // to the job's flow
-	addedBytes int                // of their payloads
+	added      []jobdata.AddedJob // the jobs that the handler has added to its flow
+	addedBytes int                // the total size of their payloads
 
 	resuming
 }
@@ -39,7 +44,8 @@ type output struct {
 // outputCounts contains the fields logged and changes of an output at one moment.
 type outputCounts struct{ logged, changes int }
 
-// change calls f with the locked output. It does nothing for an Info without a claim.
+// change calls f with the locked output of the attempt, and creates the output at the first call. It does nothing
+// for an Info without a claim.
 func (i *Info) change(f func(*output)) {
 	if i.claim == nil {
 		return
@@ -53,10 +59,10 @@ func (i *Info) change(f func(*output)) {
 	f(o)
 }
 
-// noOutput is that of all attempts that have none. It never changes.
+// noOutput stands in for the output of each attempt that has none. It never changes.
 var noOutput output
 
-// inspect is change for an f that changes nothing. It makes no output.
+// inspect is like change, for an f that only reads. It does not allocate an output for an attempt that has none.
 func (c *Claim) inspect(f func(*output)) {
 	if c.output.Load() == nil {
 		f(&noOutput)
@@ -101,7 +107,7 @@ func (i *Info) Result(v any) (err error) {
 }
 
 // SetResult sets the job's result to the bytes raw, which are stored under the same conditions as with Info.Result.
-// It returns ErrTooLarge if raw is longer than MaxResult.
+// It returns jobdata.ErrTooLarge if raw is longer than jobdata.MaxResult.
 func (c *Claim) SetResult(raw []byte) error { return c.setResult(raw) }
 
 func (i *Info) setResult(raw []byte) error {
@@ -119,10 +125,10 @@ func (i *Info) KeepsResult() bool {
 }
 
 // MarkReported makes Redis delete the job's stored progress when this attempt ends. Call it if progress may have
-// been reported without this Claim, by a Report with the claim's token.
+// been reported without this Claim, by a store.Report with the claim's token, as happens for a pull worker.
 func (c *Claim) MarkReported() { c.reported.Store(true) }
 
-// mayHaveProgress reports whether Redis may have progress of the attempt with this output.
+// mayHaveProgress reports whether Redis may have stored progress for this attempt, whose output is o.
 func (c *Claim) mayHaveProgress(o *output) bool { return c.reported.Load() || o.changes > 0 }
 
 // OutputOf returns the result, the last progress and the log that the handler of c has given.
@@ -131,7 +137,8 @@ func OutputOf(c *Claim) (result []byte, p *jobdata.Progress, log []string) {
 	return result, p, log
 }
 
-// outputSize returns about how many bytes of output a Result has for Redis, or 0 if it has none.
+// outputSize estimates how many bytes of output the Result sends to Redis. It returns 0 only if the Result neither
+// writes nor deletes any output.
 func (s *Result) outputSize() (n int) {
 	if s.claim.output.Load() == nil && !s.claim.reported.Load() {
 		return 0
@@ -149,7 +156,7 @@ func (s *Result) outputSize() (n int) {
 	return n
 }
 
-// value returns the result that Redis must store.
+// value returns the handler's result if Redis must store it, which is when the job completes and is kept.
 func (s *Result) value(o *output) []byte {
 	if s.Verb == jobdata.OutcomeComplete && s.claim.header.Retention > 0 {
 		return o.result
@@ -165,7 +172,8 @@ func (s *Result) hasExtra() bool {
 	return s.claim.header.Await || s.claim.header.Saved || s.outputSize() > 0
 }
 
-// extra encodes the output for the exchange script. See ARGV in lua/exchange/start.lua.
+// extra encodes the output as the prefix "+<size> ..." of the result's act. ARGV in
+// internal/store/lua/exchange/start.lua explains the format.
 func (s *Result) extra() (text string) {
 	if s.claim.header.Await {
 		text = "e"
@@ -189,8 +197,9 @@ func (s *Result) extra() (text string) {
 	return "+" + strconv.Itoa(len(text)) + " " + text
 }
 
-// lastAttemptNote returns the note for this result, or "" if there is nothing to note or the job will not be kept.
-// If the note of a dead job lacks the progress, lua/exchange/settle.lua adds the progress that Redis has.
+// lastAttemptNote returns the note that jobdata.LastAttempt describes, or "" if there is nothing to note or the job
+// will not be kept. If the note of a dead job lacks the progress, the exchange script (settle.lua) adds the
+// progress that Redis has stored.
 func (s *Result) lastAttemptNote(o *output) string {
 	dies := s.Verb == jobdata.OutcomeDead || s.Verb == jobdata.OutcomeLastStall
 	if !dies && s.claim.header.Retention == 0 {

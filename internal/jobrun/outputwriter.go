@@ -10,18 +10,23 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// outputWriter is the output of an attempt that runs in this process. A goroutine sends its text while
-// there is any.
+// A handler or an external program can write text that users follow while the job runs, like the output of a
+// command in a terminal. A write must neither block nor fail when Redis is slow. So the text goes into a buffer,
+// and a goroutine sends it to Redis in the background. When the handler has returned, the attempt waits for up to 2
+// seconds until the rest is stored, because Redis must get the text before the result that ends the job.
+
+// outputWriter is the writer that Info.Output returns. Its goroutine, sendAll, runs only while there is unsent
+// text.
 type outputWriter struct {
 	claim *Claim
 	ended chan struct{} // closed when the handler has returned
 
 	mu        sync.Mutex
 	buffer    joboutput.Buffer
-	isProgram bool
-	isClosed  bool          // further text is dropped
-	idle      chan struct{} // closed when the goroutine ends; nil while none runs
-	stop      context.CancelFunc
+	isProgram bool               // the text comes from an external program: see ProgramOutput
+	isClosed  bool               // further text is dropped
+	idle      chan struct{}      // closed when the goroutine ends; nil while none runs
+	stop      context.CancelFunc // makes the goroutine end
 }
 
 // Output returns a writer for the text output of this attempt, which callers and operators can stream while the job
@@ -29,9 +34,11 @@ type outputWriter struct {
 // safe for concurrent use.
 func (i *Info) Output() io.Writer { return i.writer(false) }
 
-// ProgramOutput is Info.Output for the streams of a program.
+// ProgramOutput is like Info.Output, and marks the text as the output of an external program.
 func ProgramOutput(i *Info) io.Writer { return i.writer(true) }
 
+// writer returns the attempt's outputWriter, and creates it at the first call. An Info that a test has made has no
+// store to send to, so its text is discarded.
 func (i *Info) writer(isProgram bool) io.Writer {
 	var w *outputWriter
 	i.change(func(o *output) {
@@ -59,7 +66,7 @@ func (w *outputWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// start runs under mu.
+// start starts the goroutine if there is unsent text and the goroutine is not running. The caller must hold mu.
 func (w *outputWriter) start() {
 	if w.idle != nil || len(w.buffer.Unsent()) == 0 {
 		return
@@ -70,11 +77,13 @@ func (w *outputWriter) start() {
 	go w.sendAll(ctx)
 }
 
+// sendAll sends the buffer until it is empty or ctx ends. It pauses after each send, to limit the load on Redis.
+// Once the handler has returned, it skips the pause, because the result of the attempt is waiting.
 func (w *outputWriter) sendAll(ctx context.Context) {
 	for writes := w.next(ctx); writes != nil; writes = w.next(ctx) {
 		sent, err := w.send(writes)
 		skip := w.ended
-		if err != nil { // also the last send must not repeat without a pause
+		if err != nil { // always pause after an error, so that a failing send is not repeated in a tight loop
 			skip = nil
 		}
 		select {
@@ -85,7 +94,8 @@ func (w *outputWriter) sendAll(ctx context.Context) {
 	}
 }
 
-// next returns what to send. After nil the goroutine must end.
+// next returns the pieces of text to send. If there are none or ctx has ended, it marks the goroutine as ended and
+// returns nil, and the goroutine must then return.
 func (w *outputWriter) next(ctx context.Context) (writes []store.OutputWrite) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -100,6 +110,7 @@ func (w *outputWriter) next(ctx context.Context) (writes []store.OutputWrite) {
 	return writes
 }
 
+// send writes the pieces to Redis, marks them as sent, and returns their size.
 func (w *outputWriter) send(writes []store.OutputWrite) (bytes int, _ error) {
 	ack, err := w.claim.store.WriteSharedOutput(w.claim.Queue, writes)
 	if err != nil {
@@ -117,11 +128,12 @@ func (w *outputWriter) send(writes []store.OutputWrite) (bytes int, _ error) {
 	return bytes, nil
 }
 
-// lastSendAfterStop bounds the wait once the context of the handler has ended. After Overrun, the node
-// would decide without the result of the handler.
+// lastSendAfterStop limits the wait for the last send once the handler's context has ended. It is well below
+// Overrun, because after that time the node would decide the attempt without the handler's result.
 const lastSendAfterStop = Overrun / 4
 
-// finish sends the rest at once, and reports whether Redis has all. ctx is that of the handler.
+// finish closes the writer, sends the remaining text at once, and reports whether that has ended in time. It waits
+// for at most joboutput.LastSendWait. ctx is the handler's context.
 func (w *outputWriter) finish(ctx context.Context) bool {
 	w.mu.Lock()
 	w.buffer.End()
@@ -151,7 +163,8 @@ func (w *outputWriter) finish(ctx context.Context) bool {
 	return false
 }
 
-// finishOutput follows the handler, and precedes its result.
+// finishOutput stores the rest of the attempt's text, and writes a warning to the job's log if it cannot. Call it
+// after the handler has returned, and before the result is sent.
 func (c *Claim) finishOutput(ctx context.Context) {
 	if c.output.Load() == nil {
 		return

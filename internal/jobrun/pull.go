@@ -10,8 +10,16 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// Resume rebuilds the claims for these ids and tokens from Redis, without payloads. Any node may have
-// claimed the jobs. It does not check the tokens: SettleResumed does.
+// A pull worker, such as a Python program, gets its jobs from one node over HTTP, and may report their results to
+// any other node. That node has no Claim for the attempt, only the job's id and the token. So it rebuilds the claim
+// with Resume, decides the Result as for a local handler, and sends it with SettleResumed. This has nothing to do
+// with resume.go, in which a job resumes from its saved values.
+//
+// A pull worker can also crash while its node lives on. stall decides what such a crash costs the job.
+
+// Resume reads the jobs with these ids from Redis, and rebuilds their claims with these tokens and without
+// payloads. Any node may have claimed the jobs. Resume does not check the tokens, because Redis checks them in
+// SettleResumed.
 func Resume(ctx context.Context, c *store.Store, queue string, ids, tokens []string) ([]*Claim, error) {
 	args := make([]any, len(ids))
 	for i, id := range ids {
@@ -42,8 +50,9 @@ func Resumed(c *Claim) *Claim {
 	return again
 }
 
-// SettleResumed sends results outside of any session. They need no sequence number, since
-// a token is accepted only once. After an error it returns the answers so far.
+// SettleResumed sends results to Redis outside of any session. The requests need no sequence numbers, because they
+// claim nothing, and Redis accepts each token only once. After an error, it returns the answers that it has
+// received so far.
 func SettleResumed(ctx context.Context, c *store.Store, queue string, results []*Result) (acks []store.Ack, err error) {
 	none := &Session{c: c, id: "-", turns: map[string]*Sequence{}}
 	for len(acks) < len(results) {
@@ -66,14 +75,21 @@ func (c *Claim) Stalled(node string, why error) *Result {
 	return stall(c, c.history(), node, false, why)
 }
 
-// spareCrashes is how many more crashes than attempts a job may have. It ends a poison job that never runs
-// alone. lua/reclaim.lua has the same number.
+// spareCrashes is by how many a job's crashes may exceed its MaxAttempts. A job with 3 attempts is dead at its 8th
+// crash, even if it never ran alone and so was never proven to be the cause. internal/store/lua/reclaim.lua uses
+// the same number.
 const spareCrashes = 5
 
-// stall returns the result of a job with the history t that has crashed. shared says that its worker held
-// other jobs too. Any of those may be the cause, so such a crash spends no attempt. If a suspect has crashed
-// alone, this crash and its earlier ones each spend an attempt. They also do if the job may not run again,
-// as in lua/reclaim.lua.
+// stall returns the result of an attempt that has ended in a crash. t is the job's history, and shared says that
+// its worker also held other jobs.
+//
+// Suppose that a job with 5 attempts crashes twice. These crashes spend no attempt, because something else may have
+// caused them, but they make the job a suspect. If it then crashes a worker on which it ran alone, it is the cause.
+// That crash and the two earlier ones each spend an attempt, and the job waits for 4 seconds. A suspect's crash on
+// a shared worker stays free.
+//
+// The crashes are also charged if the job may not run again, because it has only one attempt or has reached the
+// limit of spareCrashes. reclaim.lua does the same after the crash of a node.
 func stall(c *Claim, t jobdata.AttemptHistory, node string, shared bool, why error) *Result {
 	isCulprit := t.IsSuspect() && !shared
 	isLast := c.MaxAttempts == 1 || t.Stalls+1 >= c.MaxAttempts+spareCrashes

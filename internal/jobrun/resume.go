@@ -15,9 +15,9 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// This file contains the calls with which a handler resumes a job where an earlier attempt stopped: Save, Load
-// and WaitFor. savedvalues.go describes how the values are stored, and yield.go when a save ends the attempt
-// early.
+// This file contains the calls with which a handler resumes a job where an earlier attempt stopped: Save, Load and
+// WaitFor. jobdata/savedvalues.go describes how the values are stored, and yield.go describes when a save ends the
+// attempt early.
 //
 // For example, an export saves the number of the last row under the name "cursor" after each page. Its node
 // crashes after row 5,000. The next attempt loads "cursor" and continues at row 5,001. A job can also wait for
@@ -47,7 +47,7 @@ type resuming struct {
 	oncesEnded      chan struct{}            // closed when openOnces is empty again
 	hasWaited       bool                     // a Once has waited for other calls since the last new value
 	hasUnstored     bool                     // the result of a Once could not be stored: see onceunstored.go
-	listingUnstored sync.Mutex
+	listingUnstored sync.Mutex               // held by listUnstored
 
 	move       error                // set when the job must yield, so that no further Once starts
 	hasSkipped bool                 // a Once has returned move instead of calling its function

@@ -11,18 +11,22 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
-// This file runs the handler of a claim, and judges how it has ended.
+// A handler is a user's code, so it may panic, end its goroutine, or ignore that its context has ended. The attempt
+// needs a result in each of these cases. Claim.Run calls the handler, and turns each way in which it can end into
+// an error. Claim.Judge then combines that error with the reason why the handler's context has ended. For example,
+// a handler that returns "context canceled" because its node shuts down has not failed, so its job normally spends
+// no attempt.
 
 // Handler runs one attempt of a job, and returns nil if the job has succeeded. It receives the payload undecoded,
-// so it can serve any kind (type) of job. Kind.Handler makes a Handler from a function that takes a decoded input.
+// so it can serve any kind (type) of job.
 type Handler func(ctx context.Context, c *Claim) error
 
-// Chain returns h inside the middleware, of which the first is the outermost.
+// Chain returns a Handler that calls h through the middleware. The first middleware is the outermost.
 func Chain(h Handler, middleware []func(context.Context, *Info, func(context.Context) error) error) Handler {
 	for _, around := range slices.Backward(middleware) {
 		inner := h
 		h = func(ctx context.Context, c *Claim) error {
-			job := c.Info // the result needs the original
+			job := c.Info // a copy, so that middleware cannot change what the result is built from
 			return around(ctx, &job, func(ctx context.Context) error { return inner(ctx, c) })
 		}
 	}
@@ -51,6 +55,7 @@ func (c *Claim) Run(ctx context.Context, h Handler, done func(error)) {
 	done(err)
 }
 
+// handle calls h, unless the job cannot be parsed or has expired.
 func (c *Claim) handle(ctx context.Context, h Handler) error {
 	if c.broken != nil {
 		return Undecodable(c.broken)
@@ -86,9 +91,9 @@ func (c *Claim) Judge(node string, cause, err error) (s *Result) {
 func (c *Claim) judge(node string, cause, err error) *Result {
 	switch {
 	case c.broken != nil:
-		return c.Settle(node, err) // no handler ran: its context says nothing
+		return c.Settle(node, err) // no handler has run, so the end of its context does not matter
 	case errors.Is(cause, jobdata.ErrCancelled):
-		return c.Released() // Redis has the mark that ends the job
+		return c.Released() // Redis has marked the job as cancelled, and ends it instead of releasing it
 	case errors.Is(cause, jobdata.ErrShutdown), errors.Is(cause, jobdata.ErrSessionLost):
 		if o, ok := errors.AsType[*handlerResult](err); ok && o.signal != "" {
 			return c.waits(node, o)

@@ -9,9 +9,9 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
-// This file decides when a long job yields. A job yields when it ends its attempt early, after a Save or before
-// a Once, and resumes from its saved values on any worker. That spends no attempt. Identifiers and messages
-// call it a "move", but the job stays in its queue; transfer.go moves jobs to another queue.
+// This file decides when a long job yields. A job yields when it ends its attempt early, after a Save or before a
+// Once, and resumes from its saved values on any worker. That spends no attempt. Identifiers and messages call it a
+// "move", but the job stays in its queue. internal/store/transfer.go moves jobs to another queue.
 //
 // A job yields so that it is not cut off in the middle of its work, by its timeout or by the stop of its node.
 // For example, a job has a timeout of 10 minutes. After a save at minute 4 it goes on. When it saves a new
