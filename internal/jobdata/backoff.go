@@ -14,6 +14,17 @@ import (
 // usually lasts for a while. Its Backoff says how long the job waits, and how that wait grows with each failure.
 // The backoff is stored in the job's header, so that any node which runs the job follows the same rule.
 
+// Backoff sets how long a job waits after a failed attempt before it is retried. The zero value waits 1, 4, 9, ...
+// seconds. Kelpie adds a random jitter of up to 10 %, so that jobs which failed together do not run again together.
+type Backoff struct {
+	Growth Growth        // how the delay grows with each attempt; default Quadratic
+	Base   time.Duration // the delay after the first attempt; default 1 s
+	Max    time.Duration // the longest delay, including jitter; the default and the upper limit are 24 h
+}
+
+// MaxBackoff is the default of Backoff.Max, and the upper limit of both Base and Max.
+const MaxBackoff = 24 * time.Hour
+
 // MaxDelay is the longest delay of a job.
 const MaxDelay = 100 * 365 * 24 * time.Hour
 
@@ -30,17 +41,6 @@ const (
 // GrowthNames are the names that users write for the values of Growth. The first letter of each name is its
 // Growth.
 var GrowthNames = []string{"quadratic", "exponential", "constant"}
-
-// Backoff sets how long a job waits after a failed attempt before it is retried. The zero value waits 1, 4, 9, ...
-// seconds. Kelpie adds a random jitter of up to 10 %, so that jobs which failed together do not run again together.
-type Backoff struct {
-	Growth Growth        // how the delay grows with each attempt; default Quadratic
-	Base   time.Duration // the delay after the first attempt; default 1 s
-	Max    time.Duration // the longest delay, including jitter; the default and the upper limit are 24 h
-}
-
-// MaxBackoff is the default of Backoff.Max, and the upper limit of both Base and Max.
-const MaxBackoff = 24 * time.Hour
 
 // FillBackoff returns b with each zero field replaced by its default.
 func FillBackoff(b Backoff) Backoff {

@@ -123,6 +123,9 @@ func (e *OpError) Error() string {
 	return s + ": " + e.Err.Error()
 }
 
+// Unwrap returns Err, so that errors.Is and errors.As can inspect it.
+func (e *OpError) Unwrap() error { return e.Err }
+
 // plain words the error for a person. The name of an operation, such as "describe", is internal and helps only in a
 // log, so the text begins with the job or the queue instead. If the error has neither, the operation stays, because
 // it then names its own subject, as in "read flow order-17".
@@ -161,6 +164,3 @@ func PlainText(err error) string {
 	}
 	return text
 }
-
-// Unwrap returns Err, so that errors.Is and errors.As can inspect it.
-func (e *OpError) Unwrap() error { return e.Err }

@@ -117,6 +117,50 @@ type Header struct {
 	MovedTo        string    // with Removed: the job has gone to this queue
 }
 
+// DueAt returns when the job first became due, in Unix ms. For a job without a delay, that is the time of the
+// enqueue.
+func (h Header) DueAt() int64 { return cmp.Or(h.Due, h.Enqueued) }
+
+// PlannedAt is like DueAt, but returns the new time if a reschedule has postponed the job.
+func (h Header) PlannedAt() int64 { return cmp.Or(h.Postponed, h.DueAt()) }
+
+// KeepFor returns for how many ms a completed job is kept, and whether only its header is kept. For example, a job
+// with a chosen id and no retention keeps its header for 10 minutes, so that its id stays reserved.
+// internal/store/lua/prelude.lua applies the same rule to the other final states.
+func (h Header) KeepFor() (ms int64, headerOnly bool) {
+	if h.ChosenID {
+		ms = KeepIDFor.Milliseconds()
+	}
+	if h.ForFollowers {
+		ms = KeepOutputFor.Milliseconds()
+	}
+	return max(ms, h.Retention.Milliseconds()), h.HeaderOnly || h.ChosenID && h.Retention == 0
+}
+
+// HoldsNewerJobs reports whether newer jobs may be waiting for this job, and would start if it were dead. That is
+// true for the job of a schedule, and for a job in an ordered group that skips dead jobs.
+func (h *Header) HoldsNewerJobs() bool { return h.Schedule != "" || h.Order == OrderSkipDead }
+
+// KeepIDFor is how long an id that a caller chose stays reserved after the job ends.
+const KeepIDFor = 10 * time.Minute
+
+// AwaitRetention is how long a job is kept after its end if it is awaited and has no retention.
+const AwaitRetention = time.Hour
+
+// The values of a job that sets none. The header of such a job omits the timeout, but always contains the priority
+// and the attempts.
+const (
+	DefaultPriority    = 5
+	DefaultTimeout     = 30 * time.Minute
+	DefaultMaxAttempts = 3 // a worker's definition of the kind can replace it
+)
+
+// The values of Header.Expect that are not durations. Zero means that a schedule does not have the option.
+const (
+	ExpectAuto time.Duration = -1
+	ExpectOff  time.Duration = -2
+)
+
 // ParseBody splits a body into its header and its payload. The payload shares the memory of body.
 func ParseBody(body []byte) (h Header, payload []byte, err error) {
 	line, payload, ok := bytes.Cut(body, []byte{'\n'})
@@ -250,6 +294,16 @@ func parseOrder(letter string) Order {
 	return OrderSkipDead
 }
 
+// parseExpect parses the header option E: how soon after a tick a run must have succeeded.
+func parseExpect(value string) time.Duration {
+	if d, err := parseMillis(value); err == nil {
+		return d
+	} else if value == expectOff {
+		return ExpectOff
+	}
+	return ExpectAuto
+}
+
 func parseFlowMark(value string) *FlowMark {
 	parts := strings.SplitN(value, "/", 5)
 	if len(parts) < 5 {
@@ -334,57 +388,3 @@ func (all options) value(letter byte) string {
 	value, _ := all.find(letter)
 	return value
 }
-
-// DueAt returns when the job first became due, in Unix ms. For a job without a delay, that is the time of the
-// enqueue.
-func (h Header) DueAt() int64 { return cmp.Or(h.Due, h.Enqueued) }
-
-// PlannedAt is like DueAt, but returns the new time if a reschedule has postponed the job.
-func (h Header) PlannedAt() int64 { return cmp.Or(h.Postponed, h.DueAt()) }
-
-// KeepFor returns for how many ms a completed job is kept, and whether only its header is kept. For example, a job
-// with a chosen id and no retention keeps its header for 10 minutes, so that its id stays reserved.
-// internal/store/lua/prelude.lua applies the same rule to the other final states.
-func (h Header) KeepFor() (ms int64, headerOnly bool) {
-	if h.ChosenID {
-		ms = KeepIDFor.Milliseconds()
-	}
-	if h.ForFollowers {
-		ms = KeepOutputFor.Milliseconds()
-	}
-	return max(ms, h.Retention.Milliseconds()), h.HeaderOnly || h.ChosenID && h.Retention == 0
-}
-
-// KeepIDFor is how long an id that a caller chose stays reserved after the job ends.
-const KeepIDFor = 10 * time.Minute
-
-// The values of a job that sets none. The header of such a job omits the timeout, but always contains the priority
-// and the attempts.
-const (
-	DefaultPriority    = 5
-	DefaultTimeout     = 30 * time.Minute
-	DefaultMaxAttempts = 3 // a worker's definition of the kind can replace it
-)
-
-// AwaitRetention is how long a job is kept after its end if it is awaited and has no retention.
-const AwaitRetention = time.Hour
-
-// The values of Header.Expect that are not durations. Zero means that a schedule does not have the option.
-const (
-	ExpectAuto time.Duration = -1
-	ExpectOff  time.Duration = -2
-)
-
-// parseExpect parses the header option E: how soon after a tick a run must have succeeded.
-func parseExpect(value string) time.Duration {
-	if d, err := parseMillis(value); err == nil {
-		return d
-	} else if value == expectOff {
-		return ExpectOff
-	}
-	return ExpectAuto
-}
-
-// HoldsNewerJobs reports whether newer jobs may be waiting for this job, and would start if it were dead. That is
-// true for the job of a schedule, and for a job in an ordered group that skips dead jobs.
-func (h *Header) HoldsNewerJobs() bool { return h.Schedule != "" || h.Order == OrderSkipDead }

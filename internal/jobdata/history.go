@@ -37,6 +37,27 @@ import (
 //
 // Older releases read the two zeros of a turn as further snoozes, and release 1.9 reads a Deferral as one snooze.
 
+// AttemptHistory is the parsed record of a job's earlier attempts. Its methods return a changed copy, and those
+// named After... return the new text for the hash "tries".
+//
+// Spent counts the attempts that the job has used up, and Stalls counts the crashes during its attempts. NoHandler
+// counts how many times in a row a node had no handler for the job. Errors counts all errors, including those whose
+// text has been dropped.
+//
+// Span, Start and Worker describe the current attempt. They are not read from Redis: the node sets them, and
+// WithError writes them into the line of a failure.
+type AttemptHistory struct {
+	Spent, Stalls, NoHandler, Errors int
+	Snoozes                          int   // snoozes since the last failure: 0, 1, or 2 for more than one
+	SnoozedAt                        int64 // the time of the first of these snoozes, in Unix ms
+	ForTurn                          bool  // the last snooze was a wait for a turn: see jobrun.SnoozeForTurn
+	Deferral                         Deferral
+	lines, interruptions             []string // the stored lines of errors and of interruptions, newest first
+	Span                             string   // the traceparent of the current attempt
+	Start                            int64    // the start of the current attempt, in Unix ms
+	Worker                           string   // the pull worker that runs the current attempt, or ""
+}
+
 // A job keeps its last MaxErrors errors. The text of each is cut to MaxErrorText.
 const (
 	MaxErrors    = 10
@@ -68,30 +89,6 @@ const (
 // Reasons lists the reasons of failed attempts. It does not include ReasonInterrupted.
 var Reasons = []string{ReasonFailed, ReasonTimeout, ReasonPanic, ReasonRefused, ReasonUndecodable, ReasonStalled, ReasonExpired, ReasonReplaced}
 
-// AttemptHistory is the parsed record of a job's earlier attempts. Its methods return a changed copy, and those
-// named After... return the new text for the hash "tries".
-//
-// Spent counts the attempts that the job has used up, and Stalls counts the crashes during its attempts. NoHandler
-// counts how many times in a row a node had no handler for the job. Errors counts all errors, including those whose
-// text has been dropped.
-//
-// Span, Start and Worker describe the current attempt. They are not read from Redis: the node sets them, and
-// WithError writes them into the line of a failure.
-type AttemptHistory struct {
-	Spent, Stalls, NoHandler, Errors int
-	Snoozes                          int   // snoozes since the last failure: 0, 1, or 2 for more than one
-	SnoozedAt                        int64 // the time of the first of these snoozes, in Unix ms
-	ForTurn                          bool  // the last snooze was a wait for a turn: see jobrun.SnoozeForTurn
-	Deferral                         Deferral
-	lines, interruptions             []string // the stored lines of errors and of interruptions, newest first
-	Span                             string   // the traceparent of the current attempt
-	Start                            int64    // the start of the current attempt, in Unix ms
-	Worker                           string   // the pull worker that runs the current attempt, or ""
-}
-
-// turnZeros is how many more leading zeros the field unserved has after a wait for a turn.
-const turnZeros = 2
-
 // Deferral says why a node has put off a job's attempt without starting it. The next failure or snooze
 // resets it.
 type Deferral int
@@ -103,6 +100,9 @@ const (
 	DeferralEnded               // a user has chosen when the attempt runs, so no node puts it off for an outage
 	DeferredUnreadable          // a worker could not decode the payload, and another release may: see unreadable.go
 )
+
+// turnZeros is how many more leading zeros the field unserved has after a wait for a turn.
+const turnZeros = 2
 
 // ParseHistory parses a job's entry in the hash "tries". It never fails: a count that cannot be read is 0, so that
 // a damaged history cannot cause the loss of a job.
@@ -132,6 +132,21 @@ func ParseHistory(s string) (t AttemptHistory) {
 		}
 	}
 	return t
+}
+
+// String returns the history as the hash "tries" stores it.
+func (t AttemptHistory) String() string {
+	unserved := strconv.Itoa(t.NoHandler)
+	if t.Snoozes > 0 {
+		unserved = strings.Repeat("0", t.Snoozes) + strconv.FormatInt(t.SnoozedAt/1000, 10)
+		if t.ForTurn {
+			unserved = strings.Repeat("0", turnZeros) + unserved
+		}
+	} else if t.NoHandler == 0 && t.Deferral != NoDeferral {
+		unserved = "0" + strconv.Itoa(int(t.Deferral))
+	}
+	s := strings.Join([]string{strconv.Itoa(t.Spent), strconv.Itoa(t.Stalls), unserved, strconv.Itoa(t.Errors)}, " ")
+	return strings.Join(slices.Concat([]string{s}, t.lines, t.interruptions), "\n")
 }
 
 // AfterFailure returns the text of the history after the current attempt has failed, which spends that attempt.
@@ -172,6 +187,47 @@ func (t AttemptHistory) AfterSnooze(forTurn bool) string {
 	return t.WithoutInterruptionsInARow().String()
 }
 
+// Failures returns the stored failures, the newest first. A line that cannot be parsed becomes the error
+// text of its Failure. A crash may cost no attempt at first, and be charged after a later crash. Its stored
+// attempt number is then too low, and Failures corrects it.
+func (t AttemptHistory) Failures() []Failure {
+	out := make([]Failure, 0, len(t.lines))
+	for _, line := range t.lines {
+		f := parseFailure(line)
+		if len(out) > 0 && f.Attempt > 0 {
+			f.Attempt = max(f.Attempt, out[len(out)-1].Attempt-1)
+		}
+		out = append(out, f)
+	}
+	return out
+}
+
+// LastFailure returns the newest stored failure. ok is false if the history contains no failure.
+func (t AttemptHistory) LastFailure() (f Failure, ok bool) {
+	if len(t.lines) == 0 {
+		return f, false
+	}
+	return parseFailure(t.lines[0]), true
+}
+
+// HasFailures reports whether the history contains at least one failure.
+func (t AttemptHistory) HasFailures() bool { return len(t.lines) > 0 }
+
+func parseFailure(line string) Failure {
+	f := strings.SplitN(line, " ", 5)
+	if len(f) < 5 {
+		return Failure{Reason: ReasonUndecodable, Error: clean(line)}
+	}
+	ms, _ := strconv.ParseInt(f[0], 10, 64)
+	attempt, _ := strconv.Atoi(f[1])
+	var text string
+	if json.Unmarshal([]byte(f[4]), &text) != nil {
+		text = clean(f[4])
+	}
+	n := notesOf(line)
+	return Failure{Attempt: attempt, At: time.UnixMilli(ms).UTC(), Node: n.node, Reason: f[3], Error: text, Worker: DecodeWorker(n.worker)}
+}
+
 // Starts maps the time of each failure, in Unix ms, to the start of its attempt. A failure is missing if an older
 // release has recorded it, or if the sweeper has recorded it after a crash, because neither stores the start.
 func (t AttemptHistory) Starts() map[int64]time.Time {
@@ -195,6 +251,53 @@ func (t AttemptHistory) Retries() []bool {
 	}
 	return retried
 }
+
+// Blamed returns, for each entry of Failures, the node or the pull worker (see EncodeWorker) that ran the attempt.
+func (t AttemptHistory) Blamed() []string {
+	names := make([]string, len(t.lines))
+	for i, line := range t.lines {
+		names[i] = notesOf(line).blamed
+	}
+	return names
+}
+
+// PreviousSpan returns the traceparent of the latest failed attempt that recorded a span, or "".
+func (t AttemptHistory) PreviousSpan() string {
+	for _, line := range t.lines {
+		if span := notesOf(line).span; span != "" {
+			return span
+		}
+	}
+	return ""
+}
+
+// FirstFailedAt returns when the job's first attempt failed, in Unix ms. If the job was retried by hand, the
+// attempts before that retry do not count. If the first failure is no longer stored, the oldest stored failure
+// takes its place.
+func (t AttemptHistory) FirstFailedAt() (at int64) {
+	for _, line := range t.lines {
+		fields := strings.SplitN(line, " ", 3)
+		at = ParseInt(fields[0])
+		if len(fields) < 3 || fields[1] == "1" {
+			break
+		}
+	}
+	return at
+}
+
+// LastTook returns for how many ms the last failed attempt ran, or 0 if its start is unknown. Call it only if
+// HasFailures is true.
+func (t AttemptHistory) LastTook() int64 {
+	start := notesOf(t.lines[0]).start
+	if start == 0 {
+		return 0
+	}
+	return max(parseFailure(t.lines[0]).At.UnixMilli()-start, 0)
+}
+
+// spanMark separates the node in the line of a failure from the notes about its attempt. The notes share the field
+// of the node, because older releases accept additional text only there.
+const spanMark = ";"
 
 // notes is the parsed third field in the line of a failure, which says who ran the attempt and when it started.
 type notes struct {
@@ -227,49 +330,19 @@ func notesOf(line string) notes {
 	return notes{parts[0], parts[1], ParseInt(parts[2]), parts[3], cmp.Or(parts[4], parts[3], parts[0]), parts[5] == "r"}
 }
 
-// String returns the history as the hash "tries" stores it.
-func (t AttemptHistory) String() string {
-	unserved := strconv.Itoa(t.NoHandler)
-	if t.Snoozes > 0 {
-		unserved = strings.Repeat("0", t.Snoozes) + strconv.FormatInt(t.SnoozedAt/1000, 10)
-		if t.ForTurn {
-			unserved = strings.Repeat("0", turnZeros) + unserved
-		}
-	} else if t.NoHandler == 0 && t.Deferral != NoDeferral {
-		unserved = "0" + strconv.Itoa(int(t.Deferral))
-	}
-	s := strings.Join([]string{strconv.Itoa(t.Spent), strconv.Itoa(t.Stalls), unserved, strconv.Itoa(t.Errors)}, " ")
-	return strings.Join(slices.Concat([]string{s}, t.lines, t.interruptions), "\n")
-}
+// EncodeWorker returns the name of a pull worker as a history stores it: "@" and the URL-encoded name. The "@" tells
+// a worker from a node, and the encoding keeps spaces out of the line.
+func EncodeWorker(name string) string { return "@" + url.QueryEscape(name) }
 
-// Failures returns the stored failures, the newest first. A line that cannot be parsed becomes the error
-// text of its Failure. A crash may cost no attempt at first, and be charged after a later crash. Its stored
-// attempt number is then too low, and Failures corrects it.
-func (t AttemptHistory) Failures() []Failure {
-	out := make([]Failure, 0, len(t.lines))
-	for _, line := range t.lines {
-		f := parseFailure(line)
-		if len(out) > 0 && f.Attempt > 0 {
-			f.Attempt = max(f.Attempt, out[len(out)-1].Attempt-1)
-		}
-		out = append(out, f)
+// DecodeWorker returns the name that EncodeWorker has encoded. It returns "" for the name of a node, and for a
+// damaged name.
+func DecodeWorker(text string) string {
+	encoded, isWorker := strings.CutPrefix(text, "@")
+	if !isWorker {
+		return ""
 	}
-	return out
-}
-
-func parseFailure(line string) Failure {
-	f := strings.SplitN(line, " ", 5)
-	if len(f) < 5 {
-		return Failure{Reason: ReasonUndecodable, Error: clean(line)}
-	}
-	ms, _ := strconv.ParseInt(f[0], 10, 64)
-	attempt, _ := strconv.Atoi(f[1])
-	var text string
-	if json.Unmarshal([]byte(f[4]), &text) != nil {
-		text = clean(f[4])
-	}
-	n := notesOf(line)
-	return Failure{Attempt: attempt, At: time.UnixMilli(ms).UTC(), Node: n.node, Reason: f[3], Error: text, Worker: DecodeWorker(n.worker)}
+	name, _ := url.QueryUnescape(encoded)
+	return name
 }
 
 // noAttempt ends the line of a crash that has cost no attempt. The script reclaim.lua writes the same text.
@@ -291,54 +364,6 @@ func (t AttemptHistory) FreeStalls() (n int) {
 		}
 	}
 	return n
-}
-
-// EncodeWorker returns the name of a pull worker as a history stores it: "@" and the URL-encoded name. The "@" tells
-// a worker from a node, and the encoding keeps spaces out of the line.
-func EncodeWorker(name string) string { return "@" + url.QueryEscape(name) }
-
-// DecodeWorker returns the name that EncodeWorker has encoded. It returns "" for the name of a node, and for a
-// damaged name.
-func DecodeWorker(text string) string {
-	encoded, isWorker := strings.CutPrefix(text, "@")
-	if !isWorker {
-		return ""
-	}
-	name, _ := url.QueryUnescape(encoded)
-	return name
-}
-
-// SuspectCrashes is the number of crashes at which a job becomes a suspect: see IsSuspect.
-const SuspectCrashes = 2
-
-// IsSuspect reports whether the job was running during at least two crashes, and so may have caused them.
-func (t AttemptHistory) IsSuspect() bool { return t.Stalls >= SuspectCrashes }
-
-// LastFailure returns the newest stored failure. ok is false if the history contains no failure.
-func (t AttemptHistory) LastFailure() (f Failure, ok bool) {
-	if len(t.lines) == 0 {
-		return f, false
-	}
-	return parseFailure(t.lines[0]), true
-}
-
-// Blamed returns, for each entry of Failures, the node or the pull worker (see EncodeWorker) that ran the attempt.
-func (t AttemptHistory) Blamed() []string {
-	names := make([]string, len(t.lines))
-	for i, line := range t.lines {
-		names[i] = notesOf(line).blamed
-	}
-	return names
-}
-
-// PreviousSpan returns the traceparent of the latest failed attempt that recorded a span, or "".
-func (t AttemptHistory) PreviousSpan() string {
-	for _, line := range t.lines {
-		if span := notesOf(line).span; span != "" {
-			return span
-		}
-	}
-	return ""
 }
 
 // WithFreeCrash adds a crash that costs the job no attempt, because another job may have caused the crash.
@@ -364,32 +389,11 @@ func (t AttemptHistory) WithChargedCrash(node, text string) AttemptHistory {
 	return t
 }
 
-// HasFailures reports whether the history contains at least one failure.
-func (t AttemptHistory) HasFailures() bool { return len(t.lines) > 0 }
+// SuspectCrashes is the number of crashes at which a job becomes a suspect: see IsSuspect.
+const SuspectCrashes = 2
 
-// FirstFailedAt returns when the job's first attempt failed, in Unix ms. If the job was retried by hand, the
-// attempts before that retry do not count. If the first failure is no longer stored, the oldest stored failure
-// takes its place.
-func (t AttemptHistory) FirstFailedAt() (at int64) {
-	for _, line := range t.lines {
-		fields := strings.SplitN(line, " ", 3)
-		at = ParseInt(fields[0])
-		if len(fields) < 3 || fields[1] == "1" {
-			break
-		}
-	}
-	return at
-}
-
-// LastTook returns for how many ms the last failed attempt ran, or 0 if its start is unknown. Call it only if
-// HasFailures is true.
-func (t AttemptHistory) LastTook() int64 {
-	start := notesOf(t.lines[0]).start
-	if start == 0 {
-		return 0
-	}
-	return max(parseFailure(t.lines[0]).At.UnixMilli()-start, 0)
-}
+// IsSuspect reports whether the job was running during at least two crashes, and so may have caused them.
+func (t AttemptHistory) IsSuspect() bool { return t.Stalls >= SuspectCrashes }
 
 const (
 	// ReasonInterrupted is the Failure.Reason of an attempt that ended because its node or worker stopped
@@ -474,7 +478,3 @@ func (t AttemptHistory) Advanced() AttemptHistory {
 	}
 	return t.WithoutInterruptionsInARow()
 }
-
-// spanMark separates the node in the line of a failure from the notes about its attempt. The notes share the field
-// of the node, because older releases accept additional text only there.
-const spanMark = ";"

@@ -37,6 +37,10 @@ const (
 	MaxLogLine  = 1 << 10  // bytes of a log line or a progress text; the rest is cut
 )
 
+// KeepOutputFor is the least time for which a job with text output is kept after its end, so that callers who
+// follow the output can read the last lines. The scripts call this time FOLLOWERS_MS.
+const KeepOutputFor = time.Minute
+
 // Progress is the progress that a handler has reported for its attempt.
 type Progress struct {
 	Percent float64 // how much of the work is done, from 0 to 100
@@ -155,10 +159,6 @@ func WhyNotKept(log []string) string {
 	return ""
 }
 
-// UnnamedWorker stands in a note for a pull worker whose name the node did not know. That can happen if the
-// worker has sent its result to another node than the one that gave it the job.
-const UnnamedWorker = "*"
-
 // LastAttempt is what is known about the last attempt of a job that has ended.
 //
 // The hash progress contains the pull worker and the progress of an attempt only while the attempt runs. But an
@@ -173,6 +173,10 @@ type LastAttempt struct {
 	Worker   string    // the name of that worker, if it is known
 	Progress *Progress // the last report of a dead job, or nil
 }
+
+// UnnamedWorker stands in a note for a pull worker whose name the node did not know. That can happen if the
+// worker has sent its result to another node than the one that gave it the job.
+const UnnamedWorker = "*"
 
 // EscapeNote URL-encodes a part of the note that LastAttempt describes. It also encodes each "-". Older releases
 // take the name of the node from the text before the last "-", and so ignore a note that contains none.
@@ -195,7 +199,3 @@ func ParseLastAttemptNote(value string) (a LastAttempt) {
 	}
 	return a
 }
-
-// KeepOutputFor is the least time for which a job with text output is kept after its end, so that callers who
-// follow the output can read the last lines. The scripts call this time FOLLOWERS_MS.
-const KeepOutputFor = time.Minute

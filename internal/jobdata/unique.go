@@ -42,6 +42,20 @@ func (k UniqueKey) ForKind(kind string) UniqueKey {
 // empty.
 func (k UniqueKey) Hash() string { return string(k[:uniqueHashLength]) }
 
+// Keyed identifies a job that a caller sends with an idempotency key. ID is derived from the key, and
+// Digest is a hash of the content (see DigestOf). The header keeps the digest as its option k for as long
+// as the id is reserved. The digest tells a repeated request from a different job with the same key, even
+// after the payload is deleted.
+type Keyed struct{ ID, Digest string }
+
+// DigestOf returns a short hash of the content of a job.
+func DigestOf(kind string, payload []byte) string {
+	h := sha256.New()
+	h.Write([]byte(kind + "\n"))
+	h.Write(payload)
+	return base64.RawURLEncoding.EncodeToString(h.Sum(nil)[:9])
+}
+
 // EditVersion returns a text that changes when a job is edited, dies, or is retried. An edit can name the version
 // that its user has seen, so that it does not overwrite a later change. The script edit.lua computes the same text.
 func EditVersion(h Header, s State, payload []byte) string {
@@ -58,17 +72,3 @@ func EditVersion(h Header, s State, payload []byte) string {
 // ErrChanged means that an edit was refused, because the job's EditVersion is not the version that the caller
 // expects. errors.Is also matches ErrWrongState.
 var ErrChanged = fmt.Errorf("%w: the job has changed meanwhile", ErrWrongState)
-
-// Keyed identifies a job that a caller sends with an idempotency key. ID is derived from the key, and
-// Digest is a hash of the content (see DigestOf). The header keeps the digest as its option k for as long
-// as the id is reserved. The digest tells a repeated request from a different job with the same key, even
-// after the payload is deleted.
-type Keyed struct{ ID, Digest string }
-
-// DigestOf returns a short hash of the content of a job.
-func DigestOf(kind string, payload []byte) string {
-	h := sha256.New()
-	h.Write([]byte(kind + "\n"))
-	h.Write(payload)
-	return base64.RawURLEncoding.EncodeToString(h.Sum(nil)[:9])
-}

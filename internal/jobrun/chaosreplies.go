@@ -7,10 +7,9 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// A chaos run tests Kelpie by injecting faults. Some of its faults change the reply of the exchange script on its
-// way to a node: they take claims out of the reply, or put a stale claim into it. The layout of that reply is
-// private to this package (see fetch.go), so the functions that read and change it are here. A node never calls
-// them.
+// A chaos run tests Kelpie by injecting faults. Some of its faults change the reply of the exchange script on its way
+// to a node: they take claims out of the reply, or put a stale claim into it. Package chaos/internal/overlap does
+// that with the functions here, because the layout of the reply is private to this package (see fetch.go).
 
 // ClaimsOf parses a reply of the exchange script to a session, and returns its claims. The caller can
 // report their results through c.

@@ -37,23 +37,6 @@ type Claim struct {
 	call     atomic.Pointer[string] // see SetCall
 }
 
-// ScheduleOf returns the name of the schedule that has started the job of a claim, or "".
-func ScheduleOf(c *Claim) string { return c.header.Schedule }
-
-// IsAgain reports whether the job belongs to a crontab entry, and runs because a person has asked for it: by
-// retrying the job, or by starting the run of a past tick.
-func IsAgain(c *Claim) bool {
-	isRetry := c.tries.Errors > 0 // the job of a crontab entry has only one attempt
-	isForPastTick := c.header.Postponed != 0 && !cronqueue.IsReport(c.ID)
-	return (isRetry || isForPastTick) && cronqueue.Is(c.Queue)
-}
-
-// Stalls returns how many times a node or worker has crashed while it ran this job.
-func (c *Claim) Stalls() int { return c.tries.Stalls }
-
-// Broken returns the error from parsing the job as Redis stores it, or nil if the job could be parsed.
-func (c *Claim) Broken() error { return c.broken }
-
 // newClaim builds a claim from a job as Redis stores it. record is the job's entry in the hash "tries", or "". If
 // the body cannot be parsed, the claim is still returned, so that the node can end the attempt: see Broken.
 func newClaim(from *store.Store, queue, session, id string, fence int64, body []byte, record string) *Claim {
@@ -80,6 +63,23 @@ func token(fence int64, session string) string {
 	b := make([]byte, 0, 64) // on the stack
 	return string(append(append(strconv.AppendInt(b, fence, 10), ' '), session...))
 }
+
+// ScheduleOf returns the name of the schedule that has started the job of a claim, or "".
+func ScheduleOf(c *Claim) string { return c.header.Schedule }
+
+// IsAgain reports whether the job belongs to a crontab entry, and runs because a person has asked for it: by
+// retrying the job, or by starting the run of a past tick.
+func IsAgain(c *Claim) bool {
+	isRetry := c.tries.Errors > 0 // the job of a crontab entry has only one attempt
+	isForPastTick := c.header.Postponed != 0 && !cronqueue.IsReport(c.ID)
+	return (isRetry || isForPastTick) && cronqueue.Is(c.Queue)
+}
+
+// Stalls returns how many times a node or worker has crashed while it ran this job.
+func (c *Claim) Stalls() int { return c.tries.Stalls }
+
+// Broken returns the error from parsing the job as Redis stores it, or nil if the job could be parsed.
+func (c *Claim) Broken() error { return c.broken }
 
 // Result says how an attempt has ended, and what Redis must do with the job. It can safely be sent more than once,
 // because Redis accepts only the first result with the attempt's token.
@@ -121,6 +121,20 @@ func TriesAfter(s *Result) string { return s.tries }
 // applied the result already, so it does not count a refusal as a stale attempt.
 func (s *Result) Again() { s.again = true }
 
+// Fit returns how many of these results, counted from the first, fit into one Fetch. A Fetch carries at most
+// MaxSettle results, and 1 MiB of attempt history and output. The first result always fits.
+func Fit(all []*Result) int {
+	n, bytes := 0, 0
+	for _, s := range all {
+		bytes += len(s.tries) + s.outputSize()
+		if n == MaxSettle || n > 0 && bytes > store.MaxBatchBytes {
+			break
+		}
+		n++
+	}
+	return n
+}
+
 // Released returns a result that puts the job back into its queue. The attempt does not count against
 // MaxAttempts, but still counts for rate limits.
 func (c *Claim) Released() *Result { return &Result{Verb: jobdata.OutcomeRelease, claim: c} }
@@ -150,8 +164,8 @@ func (c *Claim) deferred(t jobdata.AttemptHistory, why jobdata.Deferral, delay t
 // IsDeferred reports whether a result puts its job off without an attempt: see jobdata.Deferral.
 func IsDeferred(s *Result) bool { return s.isDeferred }
 
-// hasTokens reports whether the claim may have taken a token from the bucket of a rate limit. Only queues with
-// groups have such buckets. A claim that a test has made has no store.
+// hasTokens reports whether the claim may have taken a token from the bucket of a rate limit. That can happen only
+// in a queue that the scripts treat as grouped. A claim that a test has made has no store.
 func (c *Claim) hasTokens() bool {
 	return !c.expired && c.store != nil && optionalKeys(c.store, c.Queue) > 0
 }
@@ -169,6 +183,12 @@ func (c *Claim) Interrupted(node string, cause error) *Result {
 		return c.Stalled(node, errors.New("may run only once, and the node was stopped"))
 	}
 	return c.Stalled(node, errors.New("may run only once, and the node was cut off"))
+}
+
+// Stopped returns the Result for a started job whose node or worker stops or drains. The Result returns the
+// job to its queue and adds an interruption to its history.
+func Stopped(c *Claim, node string) *Result {
+	return &Result{Verb: jobdata.OutcomeRelease, claim: c, tries: c.history().AfterInterruption(node, HasAdvanced(c))}
 }
 
 // Unserved returns a result that postpones a job for which this node has no handler. The delay doubles each time in
@@ -294,24 +314,4 @@ func text(err error) (s string) {
 		}
 	}()
 	return err.Error()
-}
-
-// Fit returns how many of these results, counted from the first, fit into one Fetch. A Fetch carries at most
-// MaxSettle results, and 1 MiB of attempt history and output. The first result always fits.
-func Fit(all []*Result) int {
-	n, bytes := 0, 0
-	for _, s := range all {
-		bytes += len(s.tries) + s.outputSize()
-		if n == MaxSettle || n > 0 && bytes > store.MaxBatchBytes {
-			break
-		}
-		n++
-	}
-	return n
-}
-
-// Stopped returns the Result for a started job whose node or worker stops or drains. The Result returns the
-// job to its queue and adds an interruption to its history.
-func Stopped(c *Claim, node string) *Result {
-	return &Result{Verb: jobdata.OutcomeRelease, claim: c, tries: c.history().AfterInterruption(node, HasAdvanced(c))}
 }

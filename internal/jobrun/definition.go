@@ -27,9 +27,9 @@ type Definition struct {
 // internal/store/lua/exchange/claim.lua.
 const minAheadTimeout = 10 * time.Second
 
-// ForbidsPrefetch reports whether a job with these options must not be claimed before a slot is free for it. A job
-// with one attempt would be dead if its worker crashed meanwhile, and a job with a short timeout could use up its
-// time. The script that claims jobs applies the same rule to the options in a header.
+// ForbidsPrefetch reports whether a job with these options must not be claimed before a slot is free for it. A
+// prefetched job must lose nothing by its wait, so it needs more than one attempt, and a timeout of at least 10
+// seconds. The script that claims jobs applies the same rule to the options in a header.
 func (d Definition) ForbidsPrefetch() bool {
 	isShort := 0 < d.Timeout && d.Timeout < minAheadTimeout
 	return d.MaxAttempts == 1 || isShort

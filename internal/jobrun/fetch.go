@@ -32,6 +32,17 @@ type Session struct {
 	turns map[string]*Sequence // by queue
 }
 
+// NewSession returns a session with the given id, which must be new at every start of a node. It does no I/O.
+func NewSession(c *store.Store, id string) (*Session, error) {
+	if err := jobdata.CheckName("session", id); err != nil {
+		return nil, err
+	}
+	return &Session{c: c, id: id, turns: map[string]*Sequence{}}, nil
+}
+
+// ID returns the session id.
+func (s *Session) ID() string { return s.id }
+
 // Sequence numbers the commands that a session sends to one queue. N is the last number that was used.
 type Sequence struct {
 	head []any // the first arguments of each command: the script and its keys
@@ -39,6 +50,16 @@ type Sequence struct {
 	mu    sync.Mutex
 	N     int64
 	spare [][]any // finished commands, whose memory the next ones reuse
+}
+
+// Sequence returns the session's Sequence for a queue, and creates it at the first call.
+func (s *Session) Sequence(queue string) *Sequence {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.turns[queue] == nil {
+		s.turns[queue] = &Sequence{head: store.ExchangeScript.Head(s.c.Keys, queue)}
+	}
+	return s.turns[queue]
 }
 
 // next returns the number and the start of the next command.
@@ -63,27 +84,6 @@ func (t *Sequence) recycle(command []any) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.spare = append(t.spare, command[:0])
-}
-
-// NewSession returns a session with the given id, which must be new at every start of a node. It does no I/O.
-func NewSession(c *store.Store, id string) (*Session, error) {
-	if err := jobdata.CheckName("session", id); err != nil {
-		return nil, err
-	}
-	return &Session{c: c, id: id, turns: map[string]*Sequence{}}, nil
-}
-
-// ID returns the session id.
-func (s *Session) ID() string { return s.id }
-
-// Sequence returns the session's Sequence for a queue, and creates it at the first call.
-func (s *Session) Sequence(queue string) *Sequence {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.turns[queue] == nil {
-		s.turns[queue] = &Sequence{head: store.ExchangeScript.Head(s.c.Keys, queue)}
-	}
-	return s.turns[queue]
 }
 
 // Fetch is one request to a queue. It contains the results to report, and says which jobs to claim. The caller must
@@ -261,6 +261,17 @@ func (s *Result) args(to []any) []any {
 // leavesNothing encodes the most common result: complete the job and delete it.
 var leavesNothing any = "C"
 
+// endsUsualLease encodes the most common result of a pull worker: complete the job, keep its id
+// reserved, and delete the terms of its lease.
+var endsUsualLease any = "+6 p 0 0\tC " + strconv.FormatInt(jobdata.KeepIDFor.Milliseconds(), 10) + " h "
+
+// isUsualLease reports whether endsUsualLease encodes this result, which saves building the same text for each job.
+func (s *Result) isUsualLease() bool {
+	c, h := s.claim, &s.claim.header
+	return c.reported.Load() && c.output.Load() == nil && s.Verb == jobdata.OutcomeComplete && !s.again && s.tries == "" &&
+		h.ChosenID && h.Retention == 0 && h.Unique == "" && h.Flow == nil && !h.Await
+}
+
 // act encodes what the script must do with the job, as "<verb> <delay ms> <class> <history>". For a completed job,
 // the delay is how long the job is kept, and the class "h" keeps only its header.
 func (s *Result) act() any {
@@ -421,14 +432,3 @@ func (s *Session) Lookup(ctx context.Context, queue string, claims []*Claim) ([]
 // Token returns the string "<fence> <session>", with which this attempt proves to Redis that it owns the job.
 // Held returns tokens in the same form.
 func (c *Claim) Token() string { return c.token }
-
-// endsUsualLease encodes the most common result of a pull worker: complete the job, keep its id
-// reserved, and delete the terms of its lease.
-var endsUsualLease any = "+6 p 0 0\tC " + strconv.FormatInt(jobdata.KeepIDFor.Milliseconds(), 10) + " h "
-
-// isUsualLease reports whether endsUsualLease encodes this result, which saves building the same text for each job.
-func (s *Result) isUsualLease() bool {
-	c, h := s.claim, &s.claim.header
-	return c.reported.Load() && c.output.Load() == nil && s.Verb == jobdata.OutcomeComplete && !s.again && s.tries == "" &&
-		h.ChosenID && h.Retention == 0 && h.Unique == "" && h.Flow == nil && !h.Await
-}

@@ -13,34 +13,6 @@ import (
 // then returns one of the special errors that this file creates, and Claim.Settle turns that error into the outcome
 // which it asks for.
 
-// Snooze returns an error that ends an attempt without spending it. The job runs again after d, with the same
-// attempt number.
-func Snooze(d time.Duration) error {
-	return &handlerResult{verb: jobdata.OutcomeSnooze, delay: max(d, 0), exact: true}
-}
-
-// SnoozeForTurn is like Snooze, for a job that has waited in vain for its turn: its handler of many jobs (see
-// call.go) is already running as many calls as it may. The job's history records this reason.
-func SnoozeForTurn(d time.Duration) error {
-	return &handlerResult{verb: jobdata.OutcomeSnooze, delay: max(d, 0), exact: true, forTurn: true}
-}
-
-// RetryIn returns an error that fails the attempt because of err. The job runs again after exactly d, unless this
-// was its last attempt.
-func RetryIn(d time.Duration, err error) error {
-	return &handlerResult{verb: jobdata.OutcomeRetry, delay: max(d, 0), exact: true, err: err}
-}
-
-// RetryAfter is like RetryIn, but the job waits for d or for its own backoff, whichever is longer. It suits the
-// HTTP header Retry-After.
-func RetryAfter(d time.Duration, err error) error {
-	return &handlerResult{verb: jobdata.OutcomeRetry, delay: max(d, 0), err: err}
-}
-
-// Discard returns an error that fails the attempt because of err. The job is dead at once, even if it has attempts
-// left.
-func Discard(err error) error { return &handlerResult{verb: jobdata.OutcomeDead, err: err} }
-
 // handlerResult is an error with which a handler chooses what happens to its job.
 type handlerResult struct {
 	verb  jobdata.Outcome
@@ -71,6 +43,34 @@ func (o *handlerResult) Error() string {
 }
 
 func (o *handlerResult) Unwrap() error { return o.err }
+
+// Snooze returns an error that ends an attempt without spending it. The job runs again after d, with the same
+// attempt number.
+func Snooze(d time.Duration) error {
+	return &handlerResult{verb: jobdata.OutcomeSnooze, delay: max(d, 0), exact: true}
+}
+
+// SnoozeForTurn is like Snooze, for a job that has waited in vain for its turn: its handler of many jobs (see
+// call.go) is already running as many calls as it may. The job's history records this reason.
+func SnoozeForTurn(d time.Duration) error {
+	return &handlerResult{verb: jobdata.OutcomeSnooze, delay: max(d, 0), exact: true, forTurn: true}
+}
+
+// RetryIn returns an error that fails the attempt because of err. The job runs again after exactly d, unless this
+// was its last attempt.
+func RetryIn(d time.Duration, err error) error {
+	return &handlerResult{verb: jobdata.OutcomeRetry, delay: max(d, 0), exact: true, err: err}
+}
+
+// RetryAfter is like RetryIn, but the job waits for d or for its own backoff, whichever is longer. It suits the
+// HTTP header Retry-After.
+func RetryAfter(d time.Duration, err error) error {
+	return &handlerResult{verb: jobdata.OutcomeRetry, delay: max(d, 0), err: err}
+}
+
+// Discard returns an error that fails the attempt because of err. The job is dead at once, even if it has attempts
+// left.
+func Discard(err error) error { return &handlerResult{verb: jobdata.OutcomeDead, err: err} }
 
 // OutcomeOf returns the outcome and the delay that a handler's error asks for. It looks only at the error.
 // Claim.Settle also considers the job, such as the attempts that it has left.

@@ -36,6 +36,16 @@ func (w *HeldBack) OtherKinds(named []string) []string {
 // heldBy lists the values of HeldBack.HeldBy. The causes that end by themselves come first, and Add prefers them.
 var heldBy = []string{"rate", "limit", "groups", "pause", "kinds"}
 
+// Add adds the held-back jobs of another queue to w. If the causes differ, it keeps the one that is likely
+// to end sooner.
+func (w *HeldBack) Add(other HeldBack) {
+	if w.Jobs == 0 || other.Jobs > 0 && slices.Index(heldBy, other.HeldBy) < slices.Index(heldBy, w.HeldBy) {
+		w.HeldBy = other.HeldBy
+	}
+	w.Jobs += other.Jobs
+	w.Kinds = append(w.Kinds, other.Kinds...)
+}
+
 // HeldBackOf returns how many waiting jobs a Fetch could not claim, and why. The result is zero if the
 // cause is unknown.
 func HeldBackOf(r *FetchReply) HeldBack { return r.heldBack }
@@ -71,14 +81,4 @@ func parseHeldBack(out *FetchReply, r store.Reply) HeldBack {
 		return HeldBack{Jobs: jobs, HeldBy: "limit"}
 	}
 	return HeldBack{}
-}
-
-// Add adds the held-back jobs of another queue to w. If the causes differ, it keeps the one that is likely
-// to end sooner.
-func (w *HeldBack) Add(other HeldBack) {
-	if w.Jobs == 0 || other.Jobs > 0 && slices.Index(heldBy, other.HeldBy) < slices.Index(heldBy, w.HeldBy) {
-		w.HeldBy = other.HeldBy
-	}
-	w.Jobs += other.Jobs
-	w.Kinds = append(w.Kinds, other.Kinds...)
 }

@@ -11,26 +11,6 @@ import (
 // are copied from the job's header and history when the job is claimed. Further methods of Info are in output.go
 // (progress, log and result), outputwriter.go (text output) and resume.go (saved values and signals).
 
-// HoldGroup pauses this job's group: once this attempt has ended, no job of the group starts for the duration d,
-// which is capped at 24 hours. Use it when an external service answers "too many requests". If a group is held
-// several times, the hold that ends last applies.
-//
-// HoldGroup does not affect the outcome of this attempt, which still depends on what the handler returns. It does
-// nothing if the job has no group.
-func (i *Info) HoldGroup(d time.Duration) {
-	if d > 0 && i.claim != nil && i.claim.header.Group != "" {
-		i.change(func(o *output) { o.hold = max(o.hold, min(d, jobdata.MaxHold)) })
-	}
-}
-
-// HoldOf returns the longest pause that the handler of c has requested with HoldGroup, or 0.
-func HoldOf(c *Claim) (d time.Duration) {
-	if c.output.Load() != nil {
-		c.change(func(o *output) { d = o.hold })
-	}
-	return d
-}
-
 // Info describes a job and its current attempt. Handlers and middleware receive it.
 type Info struct {
 	ID, Kind, Queue string // the job's id, its type (which selects the handler), and its queue
@@ -67,6 +47,30 @@ func (i *Info) Now() time.Time {
 	return i.clock.Now()
 }
 
+// Backoff returns the job's retry backoff, which sets the delay between its attempts. It returns the zero value
+// if the job uses the default backoff.
+func (i *Info) Backoff() jobdata.Backoff { return i.backoff }
+
+// HoldGroup pauses this job's group: once this attempt has ended, no job of the group starts for the duration d,
+// which is capped at 24 hours. Use it when an external service answers "too many requests". If a group is held
+// several times, the hold that ends last applies.
+//
+// HoldGroup does not affect the outcome of this attempt, which still depends on what the handler returns. It does
+// nothing if the job has no group.
+func (i *Info) HoldGroup(d time.Duration) {
+	if d > 0 && i.claim != nil && i.claim.header.Group != "" {
+		i.change(func(o *output) { o.hold = max(o.hold, min(d, jobdata.MaxHold)) })
+	}
+}
+
+// HoldOf returns the longest pause that the handler of c has requested with HoldGroup, or 0.
+func HoldOf(c *Claim) (d time.Duration) {
+	if c.output.Load() != nil {
+		c.change(func(o *output) { d = o.hold })
+	}
+	return d
+}
+
 // SetClock gives the claim the store's last reading of Redis's clock, from which Now computes the time.
 func (c *Claim) SetClock(of *store.Store) { c.clock = of.ClockOf(c.Queue).Last() }
 
@@ -79,7 +83,3 @@ func (c *Claim) Detached() Info {
 		Flow: c.Flow, Step: c.Step, Meta: c.Meta,
 	}
 }
-
-// Backoff returns the job's retry backoff, which sets the delay between its attempts. It returns the zero value
-// if the job uses the default backoff.
-func (i *Info) Backoff() jobdata.Backoff { return i.backoff }
