@@ -145,7 +145,7 @@ func TestACopyHasTheOldBytes(t *testing.T) {
 		header := strings.Replace(strings.SplitN(oldTerms(&r), " ", 4)[3], "\n", " 1700000000000", 1)
 		header += zeroOr(d, " l0", " l3600000", fmt.Sprint(" l", jobdata.Millis(r.Retention)), " r7200000 l5")
 		// Scripts add these options during the life of a job.
-		for option := range strings.FieldsSeq("d5 a6 n7 y8 jas hq1,q2 i f0/s///id ukey s v wq O z Znew") {
+		for option := range strings.FieldsSeq("d5 a6 n7 y8 jas hq1,q2 i f0/s///id ukey s v wq z Znew") {
 			header += zeroOr(d, " "+option)
 		}
 		if d.IntN(20) == 0 {

@@ -48,3 +48,11 @@ func FuzzBody(f *testing.F) {
 		}
 	})
 }
+
+// The copy has not ended, and has no output that somebody follows.
+func TestACopyIsNotKeptForTheFollowersOfItsOriginal(t *testing.T) {
+	t.Parallel()
+	if got := CopyOf("1 mail 3 5 1000 r30000 O").Options; got != " r30000" {
+		t.Errorf("the copy has the options %q", got)
+	}
+}

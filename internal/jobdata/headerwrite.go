@@ -298,7 +298,7 @@ var (
 	// These belong to the life of that one job, to its flow or to its enqueue.
 	optionsOfOneJob = []byte{
 		optPostponed, optChosenID, optDue, optFlow, optOrigins, optInput, optSchedule, optDigest, optNumber,
-		optTraceparent, optSuperseded, optSaved, optMovedTo, optOwnExpiry, optRemoved,
+		optTraceparent, optSuperseded, optSaved, optMovedTo, optOwnExpiry, optRemoved, optForFollowers,
 	}
 
 	// The enqueue request of the copy supplies these, because the user may change them.
