@@ -68,7 +68,7 @@ func AddJob(a Attempt, step string, payload []byte) (err error) {
 				err = fmt.Errorf("one attempt can add %d jobs and %d MiB; add a job for the rest to its own step%w", jobdata.MaxAdded, jobdata.MaxAddedBytes>>20, jobdata.Silent(jobdata.ErrTooLarge))
 				return
 			}
-			o.added, o.addedBytes = append(o.added, jobdata.AddedJob{step, slices.Clone(payload)}), o.addedBytes+len(payload)
+			o.added, o.addedBytes = append(o.added, jobdata.AddedJob{Step: step, Payload: slices.Clone(payload)}), o.addedBytes+len(payload)
 		})
 	}
 	if err != nil {

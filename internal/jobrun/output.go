@@ -74,7 +74,7 @@ func (c *Claim) inspect(f func(*output)) {
 // Progress reports the progress of this attempt, as a fraction from 0 to 1 and a status message. It does not block,
 // because the node sends the latest report to Redis in the background, once a second.
 func (i *Info) Progress(fraction float64, text string) {
-	p := &jobdata.Progress{jobdata.RoundPercent(fraction * 100), jobdata.CutText(text, jobdata.MaxLogLine)}
+	p := &jobdata.Progress{Percent: jobdata.RoundPercent(fraction * 100), Text: jobdata.CutText(text, jobdata.MaxLogLine)}
 	i.change(func(o *output) { o.progress, o.changes = p, o.changes+1 })
 }
 

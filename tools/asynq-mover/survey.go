@@ -243,7 +243,7 @@ func (m *mover) listLeft(ctx context.Context, moved []*plan) error {
 // addNotes adds notes on why moved jobs will not run yet: no node serves their queue, or that queue is paused. If
 // Redis does not answer, it leaves these notes out.
 func (m *mover) addNotes(ctx context.Context) {
-	nodes, nodesErr := m.to.Nodes(ctx)
+	nodes, nodesErr := nodestore.Of(m.to).Nodes(ctx)
 	for _, q := range m.report.Queues {
 		if nodesErr == nil && q.Moved > 0 && !slices.ContainsFunc(nodes, func(n nodestore.NodeInfo) bool {
 			_, serves := n.Queues[q.To]
