@@ -11,15 +11,19 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 )
 
-// This file has what the actions on jobs by id share. Such an action sends all its ids in one command, and
-// an action on a single job, such as Cancel, is the same action with one id.
+// An operator selects 50 jobs and cancels, removes, reschedules, retries or edits them. Such an action by id sends
+// all 50 ids in one command, and its script answers with one letter for each job, which is called the job's
+// outcome. This file contains what the five actions share: it sends the ids, turns each letter into a state or an
+// error, and looks in other queues for the jobs that were not found. An action on a single job, such as
+// queue.Client.Cancel, is the same action with one id.
 
-// ChangeJobs does one action to some jobs of a queue, and returns a result for each id, in the same order.
-// Each job fares as with queue.Client.Cancel, Remove, Reschedule, Retry or Edit, but the jobs share their commands. So ids
-// should have about 100 jobs at most, and none twice.
+// ChangeJobs applies one action to some jobs of a queue, and returns a result for each id, in the same order. The
+// effect on each job is the same as with queue.Client.Cancel, Remove, Reschedule, Retry or Edit. The jobs share
+// their commands, so pass about 100 ids at most, and no id twice.
 func (c *Client) ChangeJobs(ctx context.Context, queue string, ids []string, change bulkstore.Change) []bulkstore.Changed {
 	results := c.changeHere(ctx, queue, ids, change)
-	var outage error // after which each further search would wait as long
+	// once Redis has failed, the other jobs are not searched for, because each search would wait as long
+	var outage error
 	for i, id := range ids {
 		r := &results[i]
 		if mayHaveMoved := errors.Is(r.Err, jobdata.ErrNoJob) || errors.Is(r.Err, jobdata.ErrWrongState); !mayHaveMoved {
@@ -88,7 +92,7 @@ func (c *Client) requireJobs(ctx context.Context, queue string) error {
 	return err
 }
 
-// byID describes an action on jobs of one queue.
+// byID describes one action on jobs of one queue, such as a cancel. op names the action in errors.
 type byID struct {
 	op, queue string
 
@@ -100,8 +104,9 @@ type byID struct {
 	read func(outcome byte) (jobdata.State, error)
 }
 
-// run returns a result for each id. If a command fails, its error is the result of all jobs that have no outcome
-// yet. A failure that is not nil, such as that of checkJobs, is the result of all jobs, and run sends nothing.
+// run sends the ids, in several commands if the jobs are large, and returns a result for each id. If a command
+// fails, its error becomes the result of all jobs that have no outcome yet. The caller passes the error of its own
+// checks as failure. If failure is not nil, run sends nothing and returns that error for every job.
 func (a byID) run(ids []string, failure error) []bulkstore.Changed {
 	var outcomes string
 	for failure == nil && len(outcomes) < len(ids) {

@@ -14,9 +14,9 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/sender"
 )
 
-// QueueControls carries the private calls of package queue to package queuecontrol, which gives them their type.
-// Package queue sets it once, when the program starts. The calls cannot have a type here, because they name types of
-// package queue, which imports this package.
+// QueueControls carries the private calls of package queue to package queuecontrol, which asserts their type.
+// Package queue sets the variable once, when the program starts. Its type must be any, because the calls name types
+// of package queue, and that package imports this package.
 var QueueControls any
 
 // Client adds the calls of this package to a Store. It is safe for concurrent use.
@@ -29,14 +29,16 @@ type Client struct {
 	ends   *endReader
 }
 
-// New returns a client that changes the jobs of s through a sender. It does no I/O and starts no goroutine.
+// New returns a client that reads jobs from s, and sends its changes with the sender through. It does no I/O and
+// starts no goroutine.
 func New(s *store.Store, through *sender.Client) *Client {
 	return &Client{Store: s, sender: through, ends: &endReader{poll: pollEnds}}
 }
 
-// WithReach returns a client that follows a job only into the queues that both c and reach allow, and that
-// reports to both. For example, the HTTP API limits a client to the queues of the caller's token, and an action
-// then asks to be told where its job has gone. The limit must still hold for that action.
+// WithReach returns a client that follows a moved job only into the queues that both c.Reach and reach allow, and
+// that reports the job's new queue to both. For example, the HTTP API limits a client to the queues of the caller's
+// token. An action then adds a second Reach, to learn where its job has gone, and the limit of the token must still
+// hold for that action.
 func (c *Client) WithReach(reach store.Reach) *Client {
 	limited := *c
 	limited.Reach = store.Reach{

@@ -17,7 +17,13 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/sender"
 )
 
-// EditRefusals are the outcomes of edit.lua and of a transfer that leave a job as it is.
+// An edit repairs jobs that are not running. For example, a producer has enqueued jobs with the misspelt kind
+// mail.sned, for which no node has a handler, and an operator changes their kind to mail.send. An edit can also
+// replace the payload or the priority, and edit.lua makes these changes in one atomic step. An edit that names
+// another queue is a move, which takes several steps: see transfer.go.
+
+// EditRefusals maps each outcome letter with which edit.lua or a transfer refuses a job to the error that the user
+// sees. A refused job stays as it was.
 var EditRefusals = map[byte]error{
 	'V': jobdata.ErrChanged,
 	'B': fmt.Errorf("%w: the stored job cannot be read", jobdata.ErrWrongState),
@@ -29,8 +35,10 @@ var EditRefusals = map[byte]error{
 	'I': fmt.Errorf("%w in the new queue", jobdata.ErrExists),
 }
 
+// editHere edits jobs within one queue, and returns a result for each id. It first finishes any interrupted move of
+// these jobs. If a job is active, editHere waits for half a second and tries that job once more: see AwaitReturn.
 func (c *Client) editHere(ctx context.Context, queue string, ids []string, e bulkstore.Change) []bulkstore.Changed {
-	if err := e.CheckEdit(c.MaxPayload); err != nil { // it is no fault of one job, so it names none
+	if err := e.CheckEdit(c.MaxPayload); err != nil { // the edit itself is invalid, so the error names no job
 		return slices.Repeat([]bulkstore.Changed{{Queue: queue, Err: err}}, len(ids))
 	}
 	action := byID{op: "edit", queue: queue, read: readEdited}
@@ -47,7 +55,8 @@ func (c *Client) editHere(ctx context.Context, queue string, ids []string, e bul
 	for i, id := range arrived.IDs { // an earlier call has begun their move, and this call has finished it
 		results[id] = bulkstore.Changed{Queue: queue, State: arrived.States[i]}
 	}
-	// edit edits some jobs, and returns those of them that were active.
+	// edit changes some jobs and stores their results. It returns the jobs that it could not change because they
+	// were active.
 	edit := func(ids []string) (active []string) {
 		for i, r := range action.run(ids, failure) {
 			results[ids[i]] = r
@@ -82,9 +91,9 @@ func readEdited(outcome byte) (jobdata.State, error) {
 	return "", cmp.Or(EditRefusals[outcome], jobdata.ErrNoJob)
 }
 
-// AwaitReturn gives a node time to return a job that it has claimed although it has no handler for the job's
-// kind. Such a job becomes active for a moment again and again, and an edit cannot change an active job. It is
-// also the typical job that an operator wants to edit.
+// AwaitReturn sleeps for half a second, or until ctx ends, so that a node has time to give an active job back. A
+// node that has no handler for a job's kind claims the job and returns it, again and again. Such a job is exactly
+// what an operator wants to edit, but an edit fails during each moment in which the job is active.
 func AwaitReturn(ctx context.Context) {
 	select {
 	case <-ctx.Done():
@@ -92,15 +101,18 @@ func AwaitReturn(ctx context.Context) {
 	}
 }
 
-// Editor makes one edit of the jobs of one queue.
+// Editor applies one edit to jobs of one queue. A bulk edit uses the same Editor for all its pages.
 type Editor struct {
 	client   *Client
 	queue    string
 	edit     bulkstore.Change // its Queue is "" unless the jobs move
-	replicas map[string]int   // by queue: how many each step of a transfer waits for
+	replicas map[string]int   // by queue: for how many replicas of Redis each step of a transfer waits
 	room     int64            // the bytes that the next step of a transfer may use, or 0
 }
 
+// NewEditor returns an Editor that applies e to jobs of a queue. For a move, it asks Redis whether each of the two
+// queues has a replica for which the steps must wait. That is not needed if the connection already confirms every
+// command, as it does in the set-up on three machines.
 func (c *Client) NewEditor(ctx context.Context, queue string, e bulkstore.Change) *Editor {
 	run := &Editor{client: c, queue: queue, edit: e, replicas: map[string]int{}}
 	if e.Queue == queue {
@@ -116,7 +128,8 @@ func (c *Client) NewEditor(ctx context.Context, queue string, e bulkstore.Change
 	return run
 }
 
-// Send edits some jobs, and returns a letter for each.
+// Send edits or moves some jobs, and returns an outcome letter for each id. from lists the states that the jobs may
+// have, separated by spaces, or is "" for any state.
 func (r *Editor) Send(ctx context.Context, from jobdata.State, ids []string) (string, error) {
 	if r.edit.Queue != "" {
 		return r.move(ctx, from, ids)
@@ -124,8 +137,9 @@ func (r *Editor) Send(ctx context.Context, from jobdata.State, ids []string) (st
 	return r.Park(ctx, from, "", ids)
 }
 
-// derive returns the arguments of edit.lua for some jobs: each id, and the options that an enqueue
-// would derive from the new kind or payload.
+// derive returns the argument of edit.lua for each job: the id, followed by any options to replace in the job's
+// header. An enqueue derives two options from the kind and the payload, so an edit must derive them again. A unique
+// key is stored together with the kind, and a webhook job can be grouped by the host of the URL in its payload.
 func (r *Editor) derive(ctx context.Context, ids []string) ([]string, error) {
 	if r.edit.Kind == "" && r.edit.Payload == nil {
 		return ids, nil
@@ -156,8 +170,8 @@ func (r *Editor) headers(ctx context.Context, queue string, ids []string) ([]job
 	return store.RepeatRead(ctx, s, func() ([]jobdata.Header, error) { return s.Headers(ctx, queue, store.Args(ids)) })
 }
 
-// command returns the call of edit.lua. token identifies the transfer if the jobs move to another queue, and is
-// "" otherwise.
+// command builds the call of edit.lua, whose header explains the arguments. token identifies the transfer if the
+// jobs move to another queue, and is "" otherwise.
 func (r *Editor) command(from jobdata.State, token string, ids []string) sender.Command {
 	priority, payload, room := "", "", ""
 	if r.room > 0 {

@@ -11,42 +11,45 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// This file delivers the notifications behind Client.Wait and Client.Ends. Redis appends an entry to a queue's
-// stream when a job ends, and one goroutine for each client reads the streams of all queues that have a listener.
-// So 1,000 callers that wait for their jobs share one blocking read on one connection.
+// Callers of Client.Wait and Client.Ends want to know at once when a job has ended, without polling Redis. A script
+// announces such an end by appending an entry to a stream of the job's queue. Each waiting call registers a
+// listener here, and one goroutine for each client reads the streams of all queues that have a listener. So 1,000
+// callers that wait for their jobs share one blocking read on one connection.
 
 const (
-	pollEnds = 5 * time.Second // between two reads of a job that somebody waits for
-	// readEndsFor bounds a blocking read, which cannot be interrupted. Close and the first
-	// listener of another queue wait for its end.
+	// how often a wait reads its job in case a notification was lost, and how often Ends renews its request for
+	// notifications
+	pollEnds = 5 * time.Second
+	// readEndsFor limits how long one read of the streams blocks. The limit is short because the read cannot be
+	// interrupted: closing the client must wait for the read, and so must the first listener of another queue.
 	readEndsFor = 200 * time.Millisecond
-	feedLingers = 10 * time.Second // a queue without listeners is still read with the others
-	maxUnread   = 20_000           // ends of one listener
+	feedLingers = 10 * time.Second // how long a queue is still read with the others after its last listener has left
+	maxUnread   = 20_000           // how many ends a listener may fall behind before it gets an error
 )
 
-// endReader passes the ends of jobs to all listeners of a client. It uses one goroutine and one
+// endReader passes the notifications of ended jobs to all listeners of a client. It uses one goroutine and one
 // connection for all queues, and only while somebody listens.
 type endReader struct {
 	poll time.Duration // pollEnds, except in tests
 
 	mu    sync.Mutex
 	feeds map[string]*feed // by queue; nil while the goroutine does not run
-	err   error            // of the last read
+	err   error            // the error of the last read, or nil
 }
 
-// feed is the stream of one queue.
+// feed records how far the stream of one queue has been read, and who listens to that stream.
 type feed struct {
 	position  string
-	listeners map[string]map[*listener]bool // by job id
+	listeners map[string]map[*listener]bool // by job id; "" for the listeners to all jobs
 	left      time.Time                     // when a listener last left
 }
 
 // listener waits for the end of one job, or of all jobs of a queue if id is empty.
 type listener struct {
 	queue, id string
-	since     time.Time     // by Redis's clock
-	notified  chan struct{} // one slot
-	unread    []*store.End  // only without an id; under endReader.mu
+	since     time.Time     // when the listener began, by Redis's clock
+	notified  chan struct{} // has a buffer of one, so notify never blocks
+	unread    []*store.End  // used only if id is empty; guarded by endReader.mu
 }
 
 func (l *listener) notify() {
@@ -56,7 +59,8 @@ func (l *listener) notify() {
 	}
 }
 
-// listen returns a listener for the ends from now on. The caller must remove it.
+// listen registers a listener for the jobs that end from now on, and starts the reading goroutine if it is not
+// running. The caller must pass the listener to endReader.remove when it is done.
 func (c *Client) listen(ctx context.Context, queue, id string) (*listener, error) {
 	now, err := store.RepeatRead(ctx, c.Store, func() (time.Time, error) { return c.NowOf(ctx, queue) })
 	if err != nil {
@@ -103,7 +107,8 @@ func (r *endReader) remove(l *listener) {
 // readEndsTimeout limits one read of the ends, including its wait in Redis.
 const readEndsTimeout = 3 * time.Second
 
-// readEnds runs until nobody listens or the client is closed.
+// readEnds is the goroutine that reads the streams. After a failed read it pauses for a second. It runs until
+// nobody listens or the client is closed.
 func (c *Client) readEnds() {
 	for positions := c.ends.positions(); positions != nil; positions = c.ends.positions() {
 		ctx, cancel := context.WithTimeout(context.Background(), readEndsTimeout)
@@ -144,8 +149,9 @@ func (r *endReader) positions() map[string]string {
 	return positions
 }
 
-// deliver passes on the outcome of a read. When an outage begins or ends, it notifies all
-// listeners: Redis may have lost jobs or entries.
+// deliver notifies the listeners of the jobs that one read has found, and stores the new positions. When an outage
+// of Redis begins or ends, deliver notifies all listeners, so that they check their jobs. Redis may have lost jobs
+// or entries of the streams in the outage.
 func (r *endReader) deliver(ends []store.End, positions map[string]string, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -176,7 +182,8 @@ func (r *endReader) deliver(ends []store.End, positions map[string]string, err e
 	}
 }
 
-// next takes the oldest unread end of l, or returns nil. behind says that ends were dropped.
+// next takes the oldest unread end of l, or returns nil if there is none. behind is true if l has fallen more than
+// maxUnread ends behind, so that deliver drops further ends.
 func (r *endReader) next(l *listener) (e *store.End, behind bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -197,6 +204,11 @@ func (r *endReader) failure() error {
 	return r.err
 }
 
+// Ends calls yield for each job of a queue that ends from now on, as queue.Client.Ends describes. It returns nil
+// when yield returns false, and otherwise the error that has ended the loop.
+//
+// A queue announces the ends of all its jobs only for a minute after a call of store.Store.Listen, so Ends repeats
+// that call every 5 seconds.
 func (c *Client) Ends(ctx context.Context, queue string, yield func(store.End, error) bool) error {
 	if err := jobdata.CheckName("queue", queue); err != nil {
 		return err

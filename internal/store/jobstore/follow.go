@@ -25,9 +25,9 @@ const (
 	maxSearched = 64 // in how many queues one search looks for a job
 )
 
-// Follow runs a call by id, act, in the queue where the caller expects the job. If act fails because the job was
-// moved away, Follow runs act again in the job's new queue. It returns the error of the last run of act, or a
-// MovedError if c.Reach does not allow the new queue.
+// Follow runs act, a call that names a job by its id, in the queue where the caller expects the job. If act fails
+// because the job was moved away, Follow runs act again in the job's new queue. It returns the error of the last
+// run of act, or a store.MovedError if c.Reach does not allow the new queue.
 func (c *Client) Follow(ctx context.Context, queue, id string, act func(queue string) error) error {
 	return c.FollowAfter(ctx, act(queue), queue, id, act)
 }
@@ -146,8 +146,7 @@ func moves(t store.Transfer, id string) bool {
 	return slices.ContainsFunc(t.Jobs, func(job store.TransferJob) bool { return job.ID == id })
 }
 
-// follow runs a call that names a job by its id. If an operator has moved the job to another queue, follow
-// repeats the call in that queue.
+// follow is Client.Follow for a call that also returns a value.
 func follow[T any](ctx context.Context, c *Client, queue, id string, call func(queue string) (T, error)) (out T, _ error) {
 	err := c.Follow(ctx, queue, id, func(queue string) (err error) {
 		out, err = call(queue)

@@ -10,6 +10,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
+// Redis does not store a job in one key. The job's body, which consists of a header and the payload, is in the hash
+// jobs. Its errors, result, progress and log are in further hashes, and its state is given by the key that contains
+// its id. Read collects these parts while nodes may be changing the job. The calls at the end of the file count the
+// jobs of a state and read their ids a page at a time, for the listings of package queue.
+
 // ErrNowhere is ErrNoJob with the possible reasons.
 var ErrNowhere = fmt.Errorf("%w: it has completed, was removed or cancelled, or never existed", jobdata.ErrNoJob)
 
@@ -25,10 +30,11 @@ type Job struct {
 
 	// The job's values in the hashes tries, results, progress and lines. Package jobdata parses them.
 	History, Result, Progress, Lines string
-	Saved                            jobdata.Saved // of an unfinished or dead job
+	// the saved values and signals; set only for an unfinished or dead job
+	Saved jobdata.Saved
 }
 
-// ParseJob returns the job with this body. The caller sets what it knows from other keys.
+// ParseJob builds a Job from its stored body. The caller fills in the fields that come from other keys.
 func ParseJob(queue, id string, body []byte) Job {
 	j := Job{Queue: queue, ID: id}
 	j.Header, j.Payload, j.Broken = jobdata.ParseBody(body)
@@ -47,7 +53,7 @@ func (c *Client) Read(ctx context.Context, queue, id string) (*Job, error) {
 }
 
 // readNow reads a job in one pipeline. A pipeline is not atomic, so readNow looks up the job's state before and
-// after the other reads, and starts again if the two differ.
+// after the other reads, and starts again if the two states differ. It accepts the fifth result in any case.
 func (c *Client) readNow(ctx context.Context, queue, id string) (*Job, error) {
 	for look := 1; ; look++ {
 		pipe := c.Pipeline()
@@ -91,7 +97,7 @@ func (c *Client) readSaved(ctx context.Context, j *Job) error {
 	return err
 }
 
-// Find returns the job with this id from whichever queue has it.
+// Find looks for the job with this id in all queues, and returns it. It follows a job that is being moved.
 func (c *Client) Find(ctx context.Context, id string) (*Job, error) {
 	homes, err := c.FindQueues(ctx, id)
 	if err != nil {
@@ -124,7 +130,7 @@ func (c *Client) Size(ctx context.Context, queue string, s jobdata.State) (int64
 	return c.Redis.ZCard(ctx, c.Keys.Of(queue, string(s))).Result()
 }
 
-// Cursor is a position in a span of ids: just after the job with this score and id.
+// Cursor is the position at which Page continues: just after the job with this score and id.
 type Cursor struct{ Score, ID string }
 
 // Scored is the id of a job, with its score in the list or sorted set of its state.
@@ -133,8 +139,9 @@ type Scored struct {
 	Score float64
 }
 
-// Page returns up to size ids of a span that come after a cursor, and the cursor of the next page. more is false
-// after the last page. With isBackwards, the pages go towards lower scores.
+// Page returns up to size ids that come after a cursor, and the cursor of the next page. It reads one span, which
+// is a range of the list or sorted set of one state. more is false after the last page. With isBackwards, the pages
+// go towards lower scores.
 func (c *Client) Page(ctx context.Context, queue string, span store.Span, after Cursor, size int, isBackwards bool) (page []Scored, next Cursor, more bool, _ error) {
 	r, err := c.Run(ctx, store.PageScript, queue, span.Place, span.From, span.To, after.Score, after.ID, size, store.Flag(isBackwards))
 	if err != nil {
@@ -150,7 +157,8 @@ func (c *Client) Page(ctx context.Context, queue string, span store.Span, after 
 	return page, next, r.Str(3) == "1", nil
 }
 
-// Progress returns the values of some jobs in the hash progress, with "" for a job that has none.
+// Progress returns the stored progress reports of some jobs, in the order of ids, with "" for a job that has no
+// report. jobdata.ParseProgress parses a report, which also names the pull worker that runs the job.
 func (c *Client) Progress(ctx context.Context, queue string, ids []string) (store.Reply, error) {
 	return c.Redis.HMGet(ctx, c.Keys.Of(queue, "progress"), ids...).Result()
 }

@@ -16,6 +16,12 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/sender"
 )
 
+// After an operator has fixed the cause of a failure, she retries the dead jobs. For an ordinary job that takes one
+// call of revive.lua, which gives the job its attempts back and makes it waiting or delayed. A job of a flow needs
+// more care, because the flow has its own record of the job. So the retry first asks the flow, which may refuse the
+// job or take over its retry, and afterwards tells the flow which jobs run again. Package bulkstore contains these
+// calls to flows.
+
 // retryBatch is the largest number of jobs that Retry sends to Redis in one command. Retry splits a longer list
 // of ids by itself.
 const retryBatch = 100
@@ -53,22 +59,25 @@ func (c *Client) retryHere(ctx context.Context, queue string, ids []string, o bu
 
 func isOfFlow(id string) bool { return strings.HasPrefix(id, jobdata.FlowJobPrefix) }
 
-// Retrier contains the state of one call that retries dead jobs of one queue.
+// Retrier contains the state of one call that retries dead jobs of one queue. A bulk retry uses the same Retrier
+// for all its pages.
 type Retrier struct {
 	client  *Client
 	queue   string
 	options bulkstore.Change
-	over    map[string]error // by id: why their flows have refused jobs
+	over    map[string]error // by job id: the answers of bulkstore.Store.HandOver, kept for NameFlows
 }
 
-// NewRetrier returns a Retrier for valid options, whose Spread must be set.
+// NewRetrier returns a Retrier for a queue. The caller must have validated the options o, and must have set
+// o.Spread if the jobs are to be spread over time.
 func (c *Client) NewRetrier(queue string, o bulkstore.Change) *Retrier {
 	o.Resumed = cmp.Or(o.Resumed, bulkstore.NewResumedFlows())
 	return &Retrier{client: c, queue: queue, options: o}
 }
 
-// workFirst retries jobs like retry.all, but retries the undo jobs of flows last. The results are still in the
-// order of ids.
+// workFirst retries jobs like All, but retries the undo jobs of flows last. An undo job reverses the work of a step
+// that has failed. It must not run if that work is retried too, and its flow knows this only after the other jobs
+// were retried. The results are still in the order of ids.
 func (r *Retrier) workFirst(ctx context.Context, ids []string) []sender.Result {
 	undo, byID := bulkstore.NewUndoJobs(), map[string][]sender.Result{} // an id may be given twice
 	keep := func(results []sender.Result) {
@@ -112,10 +121,11 @@ func (r *Retrier) failed(ids []string, err error) []sender.Result {
 	return results
 }
 
-// RetryRefusals are the outcomes of revive.lua that leave a job dead.
+// RetryRefusals maps each outcome letter with which a retry refuses a job to the error that the user sees. A
+// refused job stays dead.
 var RetryRefusals = map[byte]error{
 	'D': jobdata.ErrDuplicate,
-	'F': bulkstore.ErrFlowRefuses, // send adds it
+	'F': bulkstore.ErrFlowRefuses, // this letter comes from Retrier.Send, and the others from revive.lua
 	'X': fmt.Errorf("%w: the job has expired", jobdata.ErrWrongState),
 	'E': fmt.Errorf("%w: the job would expire before it is due; retry it at once", jobdata.ErrWrongState),
 	'S': fmt.Errorf("%w: a newer job has replaced it", jobdata.ErrWrongState),
@@ -143,7 +153,9 @@ func (r *Retrier) batch(ctx context.Context, ids []string) (results []sender.Res
 	return results
 }
 
-// NameFlows replaces the general error of each job that its flow has refused with an error that names the flow.
+// NameFlows improves the errors of the jobs that their flows have refused. The outcome letter F gives only a
+// general error, which NameFlows replaces with the error that names the flow. It then forgets the errors that Send
+// has collected.
 func (r *Retrier) NameFlows(results []sender.Result) {
 	for i, result := range results {
 		if why := r.over[result.ID]; why != nil && errors.Is(result.Err, bulkstore.ErrFlowRefuses) {
@@ -153,8 +165,9 @@ func (r *Retrier) NameFlows(results []sender.Result) {
 	r.over = nil
 }
 
-// Send retries jobs, and returns an outcome letter for each id. It does not revive a job that its flow takes
-// over or refuses. The jobs of a cancelled or removed flow stay dead until the sweeper removes them.
+// Send retries one batch of jobs, and returns an outcome letter for each id. It first locks the flows to which the
+// jobs belong, and lets these flows decide. Only the jobs that no flow takes over or refuses are sent to
+// revive.lua. The jobs of a cancelled or removed flow stay dead until the sweeper removes them.
 func (r *Retrier) Send(ctx context.Context, ids []string) (string, error) {
 	unlock, err := bulkstore.Of(r.client).LockFlows(ctx, ids)
 	if err != nil {
@@ -182,7 +195,8 @@ func (r *Retrier) Send(ctx context.Context, ids []string) (string, error) {
 	return outcomes, nil
 }
 
-// outcomeOf returns the letter for a result of HandOver.
+// outcomeOf turns a flow's decision from bulkstore.Store.HandOver into an outcome letter: O if the flow retries the
+// job, F if the flow refuses the job, and N if there is no such dead job.
 func outcomeOf(result error) string {
 	switch {
 	case result == nil:
@@ -193,7 +207,8 @@ func outcomeOf(result error) string {
 	return "N"
 }
 
-// revive sends one command, and returns a letter for each id.
+// revive calls revive.lua once, and returns an outcome letter for each id. It also resumes the flows of the jobs
+// that it has revived.
 func (r *Retrier) revive(ctx context.Context, ids []string) (string, error) {
 	priority := ""
 	if r.options.Priority != nil {

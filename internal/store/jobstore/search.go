@@ -10,9 +10,15 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// Search is one step of a search. It reads jobs from the start of ids, at least one, and returns their
-// number in read. hits are the indices in ids of the jobs whose payload contains text, and whose header
-// contains the MetaMark of each pair of meta. The caller must still compare the metadata of these jobs.
+// An operator looks for the job whose payload contains the order number 4711. Redis keeps no index of payloads, so
+// each job must be read. search.lua does that inside Redis, so that most payloads need not be transferred. Redis
+// serves nobody else while a script runs, so one step reads at most 500 jobs or about 256 KiB, and package queue
+// pauses between the steps.
+
+// Search runs one step of a search. It examines the first jobs of ids, at least one job, and returns their number
+// in read. hits contains the indices in ids of the jobs whose payload contains text, and whose header contains the
+// stored form (jobdata.MetaMark) of each pair of meta. That stored form can also occur elsewhere in a header, so
+// the caller must still compare the metadata of these jobs.
 func (c *Client) Search(ctx context.Context, queue, text string, meta jobdata.Meta, ids []string) (read int, hits []int, err error) {
 	var marks []string
 	for key, value := range jobdata.MetaPairs(meta) {
@@ -21,6 +27,7 @@ func (c *Client) Search(ctx context.Context, queue, text string, meta jobdata.Me
 	ids = ids[:min(len(ids), store.SearchJobs)]
 	texts := jobdata.Spellings(text)
 	budget := store.SearchBytes / len(texts) // each spelling reads the payloads again
+	// The script always takes a second and a third spelling, which may be empty.
 	texts = append(texts, "", "")
 	args := append(make([]any, 0, 6+len(ids)), text, strings.Join(marks, " "), budget, jobdata.EscapeFor(text), texts[1], texts[2])
 	for _, id := range ids {
@@ -37,6 +44,8 @@ func (c *Client) Search(ctx context.Context, queue, text string, meta jobdata.Me
 	for i := range r.List(3) {
 		hits = append(hits, int(r.List(3).Int(i)))
 	}
+	// The script returns the whole body of a job that exceeds its budget, or in which JSON escapes may hide the
+	// text. These payloads are searched here.
 	for i, undecided := 0, r.List(4); i < len(undecided); i += 2 {
 		if _, payload, _ := strings.Cut(undecided.Str(i+1), "\n"); jobdata.ContainsText(payload, text) {
 			hits = append(hits, int(undecided.Int(i)))

@@ -41,10 +41,9 @@ const (
 	maxReads = 10
 )
 
-// move carries out one whole transfer for the jobs ids. from lists the states that the jobs may have. move
-// takes the place of editor.send when an edit changes the queue. It returns an outcome letter for each id: the
-// letter of edit.lua, or I or U for a job that stays in the source because of a conflict in the target (see
-// taken).
+// move carries out one whole transfer for the jobs ids. Editor.Send calls it when an edit changes the queue. from
+// lists the states that the jobs may have. move returns an outcome letter for each id: the letter of edit.lua, or I
+// or U for a job that stays in the source because of a conflict in the target (see taken).
 func (r *Editor) move(ctx context.Context, from jobdata.State, ids []string) (string, error) {
 	taken, err := r.taken(ctx, ids)
 	if err != nil {

@@ -9,6 +9,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
+// A program enqueues a job and then waits for the job's end, or for its next piece of output. Such a wait can last
+// for hours, so it must survive an outage of Redis and a move of the job to another queue. The wait sleeps until a
+// notification arrives (see ends.go), and then reads the job. It also reads the job at least every 5 seconds,
+// because a notification can be lost, and not every job's end is announced.
+
 // Wait returns a job once it has ended, as queue.Client.Wait describes.
 func (c *Client) Wait(ctx context.Context, queue, id string) (j *Job, _ error) {
 	err := c.followPatiently(ctx, queue, id, func(queue string) (err error) {
@@ -19,7 +24,7 @@ func (c *Client) Wait(ctx context.Context, queue, id string) (j *Job, _ error) {
 }
 
 // followPatiently calls wait for a job, and calls it again in the new queue if an operator has moved the job.
-// Unlike Store.Follow, it keeps searching for the moved job through an outage of Redis.
+// Unlike Client.Follow, it keeps searching for the moved job through an outage of Redis.
 func (c *Client) followPatiently(ctx context.Context, queue, id string, wait func(queue string) error) error {
 	missed := wait(queue)
 	if !errors.Is(missed, jobdata.ErrNoJob) {
@@ -37,7 +42,8 @@ func (c *Client) followPatiently(ctx context.Context, queue, id string, wait fun
 
 // waitHere waits for the end of a job in one queue. It returns ErrNoJob if the job leaves that queue.
 func (c *Client) waitHere(ctx context.Context, queue, id string) (*Job, error) {
-	// The listener must come first. Otherwise the job could end unnoticed between both steps.
+	// Listen before reading the job. Otherwise the job could end between the two steps, and its notification would
+	// be missed.
 	l, err := c.listen(ctx, queue, id)
 	if err != nil {
 		return nil, err
@@ -47,7 +53,8 @@ func (c *Client) waitHere(ctx context.Context, queue, id string) (*Job, error) {
 	if err == nil && !isFinal(r.Place.State) {
 		r, err = c.waitForEnd(ctx, l, r.Header.Await)
 	}
-	if err == nil && r.Place.State == jobdata.Completed && keepsOnlyID(&r.Header) { // a job that an older program has removed looks the same
+	// only the id is left, as it also is after an older release has removed the job
+	if err == nil && r.Place.State == jobdata.Completed && keepsOnlyID(&r.Header) {
 		return nil, store.Wrap("wait", queue, id, ErrNowhere)
 	}
 	return r, err
@@ -70,7 +77,8 @@ func (c *Client) waitForEnd(ctx context.Context, l *listener, announced bool) (*
 		if err != nil && ctx.Err() == nil && !store.IsOutage(err) {
 			return nil, store.Wrap("wait", l.queue, l.id, err)
 		}
-		announced = announced && err == nil // the notification may be used up
+		// the failed read may have followed the job's only notification, so poll more often
+		announced = announced && err == nil
 	}
 }
 
@@ -88,7 +96,7 @@ func isFinal(s jobdata.State) bool {
 	return s == jobdata.Completed || s == jobdata.Dead || s == jobdata.Cancelled
 }
 
-// hasEndedOrIsGone reports whether a wait is over. Store.Places returns "" for a job that is in no state.
+// hasEndedOrIsGone reports whether a wait is over. store.Store.Places returns the state "" for a job that is gone.
 func hasEndedOrIsGone(s jobdata.State) bool { return isFinal(s) || s == "" }
 
 // sleep waits until l is notified, at most for d.
@@ -104,8 +112,8 @@ func (c *Client) sleep(ctx context.Context, l *listener, d time.Duration) error 
 	return nil
 }
 
-// AwaitOutput waits until the job has news for a reader at the position at. It follows a job that an operator
-// has moved to another queue.
+// AwaitOutput waits until there is something new for a reader who has read a job's output up to the position at,
+// such as more text or the job's end. It follows a job that an operator has moved to another queue.
 func (c *Client) AwaitOutput(ctx context.Context, queue, id string, at store.OutputQuery) (out store.OutputText, _ error) {
 	err := c.followPatiently(ctx, queue, id, func(queue string) (err error) {
 		out, err = c.awaitOutputHere(ctx, queue, id, at)
@@ -114,7 +122,7 @@ func (c *Client) AwaitOutput(ctx context.Context, queue, id string, at store.Out
 	return out, err
 }
 
-// awaitOutputHere is awaitOutput within one queue. It keeps waiting through an outage of Redis, until ctx ends.
+// awaitOutputHere is AwaitOutput within one queue. It keeps waiting through an outage of Redis, until ctx ends.
 func (c *Client) awaitOutputHere(ctx context.Context, queue, id string, at store.OutputQuery) (store.OutputText, error) {
 	l := &listener{queue: queue, id: id, notified: make(chan struct{}, 1)}
 	for began, isListening := time.Now(), false; ; {

@@ -12,71 +12,81 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// LogEntry records the changes of one script call to a queue, or to the sessions and the
-// epoch. The script writes it atomically with the changes, so the log is in execution order.
+// Each queue has its own log, which is a list in Redis. One more log, named "cluster", records what happens to the
+// sessions of nodes and to the sweeper's epoch (the number of its term as leader). An entry is a text. Its first
+// line names the script, the time, the sender and a number, and each further line describes one change, called a
+// move. For example, the line "promote 42 1700000000000" says that the delayed job 42 has become waiting, and gives
+// its due time.
+
+// LogEntry records what one call of a script has changed. The script writes the entry atomically with its changes,
+// so the entries are in the order in which Redis ran the scripts.
 type LogEntry struct {
 	Index  int64     // position in the log, from 0
 	At     time.Time // by Redis's clock, exact to the µs
-	Script string    // its name: enqueue, exchange, ...
-	Who    string    // session or client; "" for the sweeper's scripts and for condemn
-	Turn   int64     // sequence number of Who; 0 in the cluster log
-	Epoch  int64     // of the sweeper, in promote, reclaim, trim and repair; the new one in raise
+	Script string    // the name of the script, such as enqueue or exchange
+	Who    string    // the session or client that called; "" for the sweeper's scripts and for condemn
+	Turn   int64     // the sequence number of this call among the calls of Who; 0 in the cluster log
+	Epoch  int64     // the sweeper's epoch, for the scripts in sweeping; for raise, the new epoch
 	Moves  []LogMove // empty if the queue only saw a new epoch
 	Raw    string    // the text as Redis holds it
 }
 
-// LogMove is one change to a job or session. logForms lists the fields that each kind of move
-// sets; the others are zero.
+// LogMove is one change to a job, a session or the settings of a queue. Each kind of move sets only the fields that
+// logForms lists for it, and the other fields are zero. In the comments below, the words before a colon name kinds
+// of moves.
 type LogMove struct {
-	What    string        // store, exists, join, settle, ...: a key of logForms
-	ID      string        // of the job; of the session in join, bye, gone, condemn and raise
-	From    jobdata.State // "" if there is none
-	To      jobdata.State // "" if there is none; set for a finished job even if it was deleted at once
+	What    string        // the kind of move, such as store or settle: a key of logForms
+	ID      string        // the job's id; join, bye, gone, condemn, raise: the session
+	From    jobdata.State // the state before the move, or ""
+	To      jobdata.State // the state after the move, or ""; set for an ended job even if it was deleted at once
 	Fence   int64         // claim: the new fence; settle, reclaim: the job's fence; stale: the fence that was sent
-	Session string        // from the same token as Fence
+	Session string        // the session of the attempt that Fence identifies
 	Shown   int64         // settle: the fence that was sent, if it differs from the job's
-	Verb    string        // settle, stale: a letter as in lua/exchange, or X: it ended as cancelled
-	Again   bool          // settle, stale: it was sent again after an unknown result, or came twice in one call; not counted as stale
+	Verb    string        // settle, stale: the result's letter in lua/exchange, or X if the job ended as cancelled
+	Again   bool          // settle, stale: the result was resent, or came twice in one call; not counted as stale
 	Due     int64         // Redis ms; set if To is delayed, and by store, promote and reschedule
-	Until   int64         // Redis ms until which a finished job is kept; 0: deleted at once
-	Spent   int           // attempts spent after the move: claim, settle, spentout, reclaim, revive
-	Key     string        // key, duplicate, release: the hash of a unique key; tick: the name of the schedule; else see logForms
-	Number  int64         // save: rises within an attempt
+	Until   int64         // Redis ms until which an ended job is kept; 0 if it was deleted at once
+	Spent   int           // claim, settle, spentout, reclaim, revive: the attempts spent after the move
+	Key     string        // key, duplicate, release: the hash of a unique key; tick: the schedule's name; else see logForms
+	Number  int64         // save: a number that rises within an attempt
 	Sum     string        // save: the first 12 digits of the value's SHA-1
 	Max     int           // store: attempts allowed; limit: active jobs allowed
 }
 
-// logForm is the line format of a kind of move: its name, then these fields, with "-" for an
-// empty one. from and to are defaults that a field can override.
+// logForm describes the line of one kind of move. The line consists of the move's name and then the values of
+// fields, with "-" for an empty value. from and to are the states that the move implies, unless the line contains a
+// field for them.
 type logForm struct {
 	fields   string
 	from, to jobdata.State
 }
 
+// logForms contains the line format of each kind of move, by the move's name. A line with any other name cannot be
+// parsed, so a new move in a script needs an entry here.
 var logForms = map[string]logForm{
-	"store":      {fields: "id to due max"},      // a new job; due is set if a time was given
-	"exists":     {fields: "id"},                 // an enqueue was refused as a duplicate
-	"full":       {fields: "id"},                 // an enqueue was refused since the queue is at its capacity
-	"key":        {fields: "id key until verb"},  // the job takes a unique key; verb W: until its first attempt
-	"duplicate":  {fields: "id key"},             // an enqueue was refused since this job has the key
-	"replace":    {fields: "id from to due max"}, // a unique job got new content
-	"release":    {fields: "id key"},             // the result of the job deleted its key
-	"tick":       {fields: "id key due"},         // a schedule fired; id is "-" if it stored no job
-	"join":       {fields: "id"},                 // a session's first fetch from this queue
-	"settle":     {"id to fence session verb spent due until shown", jobdata.Active, ""},
-	"stale":      {fields: "id fence session verb"}, // a result was refused
+	"store":      {fields: "id to due max"},                                              // a new job; due is set if a time was given
+	"exists":     {fields: "id"},                                                         // an enqueue was refused since its id is taken
+	"full":       {fields: "id"},                                                         // an enqueue was refused since the queue is at its capacity
+	"key":        {fields: "id key until verb"},                                          // the job takes a unique key; verb W: until its first attempt
+	"duplicate":  {fields: "id key"},                                                     // an enqueue was refused since this job has the key
+	"replace":    {fields: "id from to due max"},                                         // a unique job got new content
+	"release":    {fields: "id key"},                                                     // the result of the job deleted its key
+	"tick":       {fields: "id key due"},                                                 // a schedule fired; id is "-" if it stored no job
+	"join":       {fields: "id"},                                                         // a session's first fetch from this queue
+	"settle":     {"id to fence session verb spent due until shown", jobdata.Active, ""}, // the result of an attempt was accepted
+	"stale":      {fields: "id fence session verb"},                                      // a result was refused
 	"promote":    {"id due", jobdata.Delayed, jobdata.Waiting},
 	"claim":      {"id fence session spent", jobdata.Waiting, jobdata.Active},
 	"spentout":   {"id spent", jobdata.Waiting, jobdata.Dead},  // found at a claim: no attempt is left
 	"later":      {"id due", jobdata.Waiting, jobdata.Delayed}, // a suspect was postponed until a slot is free
-	"expedite":   {"id", jobdata.Delayed, jobdata.Waiting},     // it was postponed for lack of a handler, and one has come
+	"expedite":   {"id", jobdata.Delayed, jobdata.Waiting},     // a node has brought the handler that the job lacked
 	"orphan":     {fields: "id from"},                          // an id without a body was removed
 	"stray":      {fields: "id", to: jobdata.Waiting},          // a body without a state was requeued
 	"bye":        {fields: "id"},                               // the session left cleanly
 	"gone":       {fields: "id"},                               // the session may no longer claim from this queue
 	"reclaim":    {"id to fence session spent due until", jobdata.Active, ""},
 	"forget":     {fields: "id from"},                              // the retention expired
-	"drop":       {"id to until", jobdata.Dead, ""},                // dead was full; a chosen id stays reserved in "to"
+	"drop":       {"id to until", jobdata.Dead, ""},                // too many dead jobs; a chosen id stays reserved in "to"
 	"redo":       {fields: "id from"},                              // a failed job of a flow was deleted, to be enqueued again
 	"reserve":    {"id until", "", jobdata.Cancelled},              // a cancelled flow has reserved the id of a missing job
 	"save":       {fields: "id fence session key number sum verb"}, // key is the name; verb NEW or SAME
@@ -97,7 +107,7 @@ var logForms = map[string]logForm{
 	"pause":      {},                                       // the queue was paused
 	"resume":     {},                                       // the queue was resumed
 	"limit":      {fields: "max"},                          // the maximum of active jobs; 0: no limit
-	"capacity":   {fields: "max"},                          // the maximum of open jobs; 0: none
+	"capacity":   {fields: "max"},                          // the maximum of unfinished jobs; 0: no limit
 	"group":      {fields: "id key verb"},                  // the job of the last move has left this group's lane; verb S or K: as its head
 	"hold":       {fields: "id key until"},                 // the result of the job holds this group
 	"rates":      {fields: "key"},                          // rate of the queue, and default limit and rate of its groups, with commas
@@ -108,9 +118,9 @@ var logForms = map[string]logForm{
 	"raise":      {fields: "id"},                           // the holder of the lock got a new epoch
 }
 
-// KeepLog turns the log of a queue on or off, starting with the next script call. The name
-// "cluster" selects the log of sessions and epochs. Each entry is self-contained, and a log
-// stays readable when it is off. Use it only in tests and chaos runs: nothing trims it.
+// KeepLog turns the log of a queue on or off, starting with the next script call. The name "cluster" selects the log
+// of sessions and epochs. Each entry can be read without the earlier entries, and a log stays readable after it was
+// turned off. Use KeepLog only in tests and chaos runs, because nothing trims the log.
 func (c Store) KeepLog(ctx context.Context, queue string, on bool) error {
 	if err := checkLog(queue); err != nil {
 		return err
@@ -119,7 +129,9 @@ func (c Store) KeepLog(ctx context.Context, queue string, on bool) error {
 	if on {
 		return store.Wrap("keep log", queue, "", c.Redis.HSet(ctx, meta, "log", "1").Err())
 	}
-	for _, mark := range [][2]string{{"retention", "r"}, {store.DevRetentionField, "r"}, {"capacity", "0"}} { // see configure.lua
+	// The field log also tells each enqueue whether the queue has a retention or a capacity (see MODE_LOG in
+	// prelude.lua). So the field may be deleted only if the queue has neither.
+	for _, mark := range [][2]string{{"retention", "r"}, {store.DevRetentionField, "r"}, {"capacity", "0"}} {
 		if c.Redis.HExists(ctx, meta, mark[0]).Val() {
 			return store.Wrap("keep log", queue, "", c.Redis.HSet(ctx, meta, "log", mark[1]).Err())
 		}
@@ -134,8 +146,8 @@ func checkLog(queue string) error {
 	return jobdata.CheckName("queue", queue)
 }
 
-// ReadLog returns up to most entries, starting at index from. queue is as for KeepLog. At an
-// unreadable entry it returns the entries so far and an error with the index.
+// ReadLog returns up to most entries, starting at the index from. queue is the same as for KeepLog. If an entry
+// cannot be parsed, ReadLog returns the entries before it, and an error that names its index.
 func (c Store) ReadLog(ctx context.Context, queue string, from int64, most int) ([]LogEntry, error) {
 	if err := checkLog(queue); err != nil {
 		return nil, err
@@ -210,7 +222,8 @@ func parseMove(line string) (LogMove, error) {
 	return m, nil
 }
 
-// set parses one field.
+// set parses the value of one field that logForms names, and stores it in m. A verb of one lower-case letter sets
+// Again.
 func (m *LogMove) set(field, value string) (err error) {
 	if value == "-" && field != "id" { // "-" is a valid job id
 		return nil

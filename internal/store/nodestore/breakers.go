@@ -4,6 +4,11 @@ import (
 	"time"
 )
 
+// A kind of job can fail or hang on one node while it works on the others, for example after a bad release. Each
+// node reports such trouble in its NodeInfo, with the types of this file, so that operators and rollouts can see
+// where it is. A circuit breaker is the mechanism that pauses a failing kind on one node or worker. These types
+// only carry the reports, and decide nothing.
+
 // BreakerInfo describes the circuit breaker of a node or pull worker that has failed at least 10 attempts of one
 // kind in a row. A timeout or a crash counts as 5 failures. A pull worker is a program that gets its jobs from a
 // node over HTTP.

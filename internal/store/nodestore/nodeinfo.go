@@ -4,8 +4,9 @@ import (
 	"time"
 )
 
-// NodeInfo describes a node, which is a process that runs jobs. The node reports most fields about itself. The
-// last four fields come from Redis.
+// NodeInfo describes a node, which is a process that runs jobs. Each node stores its NodeInfo in Redis as JSON, so
+// that commands, the dashboard and other nodes can see what it serves and what fails on it, without connecting to
+// it. The last four fields are not part of that JSON: Store.Nodes fills them in from other keys.
 type NodeInfo struct {
 	// Name is the name of the node.
 	Name string `json:"name"`
@@ -40,7 +41,7 @@ type NodeInfo struct {
 	// running. Each such handler occupies a worker until it returns.
 	Overrunning int `json:"overrunning,omitempty"`
 
-	// Draining is true if the node takes no new jobs: see Client.DrainNodes.
+	// Draining is true if the node takes no new jobs: see Store.DrainNodes.
 	Draining bool `json:"draining"`
 
 	// Since is when the node started.

@@ -13,6 +13,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
+// Commands such as "kelpie nodes" learn from Redis which nodes are running, and which have crashed and not come
+// back. Redis knows a node by its session, which is one run of the node. The sorted set sessions contains each live
+// session with the time of its last heartbeat, and the hash nodes contains the description that each session has
+// stored. A request to drain goes through Redis too, so the operator needs no connection to the node.
+
 // Nodes returns the live nodes, sorted by name, with one entry for each session (see NodeInfo.Session). If a
 // node has not described itself yet, its entry contains only Name, Session and the fields that come from Redis.
 func (c Store) Nodes(ctx context.Context) ([]NodeInfo, error) {
@@ -22,7 +27,7 @@ func (c Store) Nodes(ctx context.Context) ([]NodeInfo, error) {
 	epoch, now := pipe.Get(ctx, c.Keys.Shared("epoch")), pipe.Time(ctx)
 	lock := pipe.Get(ctx, c.Keys.Shared("sweeper"))
 	cmds, err := pipe.Exec(ctx)
-	if store.IsWrongType(lock.Err()) { // "kelpie sweeper" reports this
+	if store.IsWrongType(lock.Err()) { // list the nodes without a sweeper; "kelpie sweeper" reports the damaged lock
 		cmds, err = cmds[:len(cmds)-1], nil
 	}
 	if err := store.PipelineError(cmds, err); err != nil {
@@ -129,7 +134,7 @@ func (c Store) ResumeNodes(ctx context.Context, sessions ...string) error {
 	return store.Wrap("resume", "", "", c.Redis.HDel(ctx, c.Keys.Shared("meta"), fields...).Err())
 }
 
-// drainMark followed by a session id is a field of meta. A heartbeat reads meta anyway, so the
-// mark costs no extra command. If the session ends just as it is marked, the next sweeper
-// removes the field.
+// drainMark, followed by a session, is the name of a field in the shared hash meta. The field tells that session to
+// drain. A heartbeat reads meta anyway, so the mark costs no extra command. If the session ends just as it is
+// marked, the next sweeper removes the field.
 const drainMark = "drain "

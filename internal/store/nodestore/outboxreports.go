@@ -8,15 +8,20 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// OutboxReport is the latest status that any relay of an outbox has stored. It stays in Redis after the
-// relay stops, so the overview can tell that no relay is left. Relays that run without a node store it too.
+// An outbox is a database table whose rows a relay turns into jobs. If all relays of an outbox stop, its rows pile
+// up in a database that Kelpie's monitoring cannot see. So each relay stores its status in Redis, also if it runs
+// without a node. The report stays after the relay has stopped, and its age tells package overview that no relay is
+// left.
+
+// OutboxReport is the latest status that any relay of an outbox has stored.
 type OutboxReport struct {
 	At   time.Time       `json:"at"` // by Redis's clock
 	Host string          `json:"host"`
-	Info json.RawMessage `json:"info"` // a nodestore.OutboxInfo
+	Info json.RawMessage `json:"info"` // an OutboxInfo
 }
 
-// ReportOutbox replaces the report of an outbox.
+// ReportOutbox stores the status of a relay that runs on host, and replaces the outbox's earlier report. It also
+// works while Redis is out of memory.
 func (c Store) ReportOutbox(ctx context.Context, name, host string, info json.RawMessage) error {
 	now, err := c.Now(ctx)
 	if err != nil {
@@ -29,7 +34,8 @@ func (c Store) ReportOutbox(ctx context.Context, name, host string, info json.Ra
 	return store.Wrap("report an outbox", "", "", err)
 }
 
-// OutboxReports returns the reports by the names of their outboxes, with one command.
+// OutboxReports returns the report of each outbox, by the outbox's name. It leaves out a report that cannot be
+// parsed.
 func (c Store) OutboxReports(ctx context.Context) (map[string]OutboxReport, error) {
 	texts, err := c.Redis.HGetAll(ctx, c.Keys.Shared("outboxes")).Result()
 	all := map[string]OutboxReport{}

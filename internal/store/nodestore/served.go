@@ -9,17 +9,17 @@ import (
 // Served tells which queues and kinds (job types) the live nodes serve, so that you can find jobs that no node
 // will run. ServedBy creates it. The zero value stands for a cluster without nodes.
 type Served struct {
-	breakers []BreakerInfo
+	breakers []BreakerInfo // the open circuit breakers of kinds that no other node or worker runs well
 	nodes    int
 	unknown  bool                // a node has not described itself yet: it may serve anything
-	nodesOf  map[string]int      // by queue
-	kinds    map[queueKind]bool  // that a node of the queue has a handler for
-	refused  map[string][]string // kinds by queue that some node has no handler for
+	nodesOf  map[string]int      // by queue: how many nodes serve it
+	kinds    map[queueKind]bool  // true if a node of the queue has a handler or a pull worker for the kind
+	refused  map[string][]string // by queue: the kinds of jobs that a node has received without having a handler
 }
 
 type queueKind struct{ queue, kind string }
 
-// ServedBy returns what the given nodes serve. Pass it the result of Client.Nodes. A draining node counts too,
+// ServedBy returns what the given nodes serve. Pass it the result of Store.Nodes. A draining node counts too,
 // because it takes jobs again when it resumes or restarts.
 func ServedBy(nodes []NodeInfo) Served {
 	s := Served{nodes: len(nodes), nodesOf: map[string]int{}, kinds: map[queueKind]bool{}, refused: map[string][]string{}}

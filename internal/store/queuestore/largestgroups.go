@@ -12,9 +12,14 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// This file finds the largest groups of a queue, and groups by a part of their name. Redis keeps no index for
-// either, so that jobs pay nothing for it. The search has two halves, which a page can repeat at different
-// intervals: SearchGroups goes through all groups in short steps, and RankGroups reads the few that it has found.
+// An operator wants to know which groups of a queue, for example which tenants, have the most waiting jobs, or she
+// looks for a group by a part of its name. Redis keeps no index for either question, because each enqueue would
+// have to update it. So the answer takes two calls, which a caller can repeat at different intervals: SearchGroups
+// goes through all groups in short steps, and RankGroups reads the few groups that the search has found.
+//
+// A new job first waits "unsorted" in the queue's inbox, until a node sorts it into the lane of its group. A lane
+// is the part of the queue that stores the waiting jobs of one group. The unsorted jobs of a group can only be
+// estimated, from a sample of the inbox.
 
 const (
 	// MaxGroupMatches is how many matching groups a search counts, and the most that a caller may ask for.
@@ -23,17 +28,17 @@ const (
 	// DefaultLargestGroups is how many groups a search by name lists if the user gives no number.
 	DefaultLargestGroups = 100
 
-	fieldsPerScan = 2000 // of the hash groups, which has about two fields for each group
-	inboxSample   = 200  // jobs
+	fieldsPerScan = 2000 // for each HSCAN of the hash groups, which has about two fields for each group
+	inboxSample   = 200  // how many jobs of the inbox a sample reads
 )
 
 // GroupSearch is the result of SearchGroups.
 type GroupSearch struct {
-	Names   []string // all groups that match, or if Partial is set the largest of them
+	Names   []string // all groups that match, or only the largest of them if Partial is true
 	Partial bool     // more than MaxGroupMatches groups match
 }
 
-// RankedGroup is a group together with its jobs that no node has sorted yet.
+// RankedGroup describes a group, including its jobs that no node has sorted into the group's lane yet.
 type RankedGroup struct {
 	jobdata.GroupInfo
 	// Unsorted estimates how many further jobs of the group wait in the queue's inbox. It is 0 for a group with
@@ -41,7 +46,7 @@ type RankedGroup struct {
 	Unsorted int64
 }
 
-// Backlog returns the waiting jobs of the group, sorted or not.
+// Backlog returns the number of the group's waiting jobs, both sorted and unsorted.
 func (g RankedGroup) Backlog() int64 { return g.Waiting + g.Unsorted }
 
 // GroupMatches reports whether the name of a group contains part, ignoring case.
@@ -60,9 +65,9 @@ func (c Store) LargestGroups(ctx context.Context, queue, part string, most int) 
 	return groups[:min(len(groups), most)], found.Partial || len(groups) > most, err
 }
 
-// SearchGroups finds the groups whose name contains part, ignoring case. If they are too many, the result still has
-// the largest ones, as many as most says, and the group whose whole name is part. With 100,000 groups the search
-// makes 50 to 200 calls of a few milliseconds each.
+// SearchGroups finds the groups whose name contains part, ignoring case. If more than MaxGroupMatches groups match,
+// the result is partial. It then contains the largest groups, as many as most asks for, and the group whose whole
+// name is part. With 100,000 groups the search makes 50 to 200 calls of a few milliseconds each.
 func (c Store) SearchGroups(ctx context.Context, queue, part string, most int) (GroupSearch, error) {
 	if part != "" && jobdata.CheckGroup(part) != nil { // no name can contain it
 		return GroupSearch{}, nil
@@ -85,7 +90,8 @@ func (c Store) SearchGroups(ctx context.Context, queue, part string, most int) (
 	return GroupSearch{Names: largest, Partial: true}, store.Wrap("list groups", queue, "", err)
 }
 
-// matchingGroups returns the sorted names that contain part. It stops when it has more than MaxGroupMatches.
+// matchingGroups returns the sorted names of the groups whose name contains part. It stops as soon as it has found
+// more than MaxGroupMatches names.
 func (c Store) matchingGroups(ctx context.Context, queue, part string) ([]string, error) {
 	names, pattern := map[string]bool{}, patternContaining(part)
 	for cursor := uint64(0); ; {
@@ -94,7 +100,8 @@ func (c Store) matchingGroups(ctx context.Context, queue, part string) ([]string
 			return nil, err
 		}
 		for pair := range slices.Chunk(fields, 2) {
-			// Only the record and the settings of a group count. All other fields have a space in their name.
+			// The field NAME is the record of a group, and the field "set NAME" contains its settings. All other
+			// fields have a space in their name, and are skipped.
 			if name := strings.TrimPrefix(pair[0], "set "); !strings.Contains(name, " ") && GroupMatches(name, part) {
 				names[name] = true
 			}
@@ -106,8 +113,9 @@ func (c Store) matchingGroups(ctx context.Context, queue, part string) ([]string
 	}
 }
 
-// patternContaining returns a pattern for HSCAN that matches each text with part in it, such as "*[aA]7*" for "a7".
-// Punctuation becomes "?", so that nothing needs an escape. The caller compares each result once more.
+// patternContaining returns a pattern for HSCAN that matches each text that contains part, ignoring case, such as
+// "*[aA]7*" for "a7". Punctuation becomes "?", so that nothing needs an escape. The pattern can therefore match too
+// much, and the caller must check each result.
 func patternContaining(part string) string {
 	var pattern strings.Builder
 	for _, c := range strings.ToLower(part) {
@@ -123,7 +131,9 @@ func patternContaining(part string) string {
 	return "*" + pattern.String() + "*"
 }
 
-// largestLanes returns the names of the groups with the most sorted jobs, among those whose name contains part.
+// largestLanes returns the names of the groups with the most sorted jobs, among the groups whose name contains
+// part. Each call of the script examines some lanes. Once enough groups are found, floor is the size of the
+// smallest of them, so that the script can skip all lanes that are no larger.
 func (c Store) largestLanes(ctx context.Context, queue, part string, most int) ([]string, error) {
 	var largest []jobdata.GroupInfo
 	for lane, floor := int64(0), int64(0); ; {
@@ -150,9 +160,9 @@ func (c Store) largestLanes(ctx context.Context, queue, part string, most int) (
 	return names, nil
 }
 
-// RankGroups reads the named groups, and those that a quick sample finds. The sample finds a group that has most of
-// the queue's waiting jobs, also while these are unsorted. Only groups whose name contains part are returned. The
-// group whose whole name is part comes first, and then the groups with the most waiting jobs.
+// RankGroups reads the named groups and the groups that a quick sample finds, and returns those whose name contains
+// part. The sample finds a group that has most of the queue's waiting jobs, even while these jobs are unsorted. The
+// group whose whole name is part comes first, followed by the groups with the most waiting jobs.
 func (c Store) RankGroups(ctx context.Context, queue, part string, names []string) ([]RankedGroup, error) {
 	sampled, err := c.sampleGroups(ctx, queue)
 	if err != nil {
@@ -178,7 +188,9 @@ func (c Store) RankGroups(ctx context.Context, queue, part string, names []strin
 	return all, err
 }
 
-// sampleGroups returns the groups that may have a large share of the waiting jobs, each with RankedGroup.Unsorted.
+// sampleGroups returns the groups that may have a large share of the waiting jobs, each with its estimate for
+// RankedGroup.Unsorted. These are the groups that are frequent in a sample of the inbox, and the group of the
+// middle job among all sorted jobs.
 func (c Store) sampleGroups(ctx context.Context, queue string) (map[string]int64, error) {
 	r, err := c.Run(ctx, store.SampleGroupsScript, queue, inboxSample)
 	if err != nil {
@@ -189,7 +201,8 @@ func (c Store) sampleGroups(ctx context.Context, queue string) (map[string]int64
 		unsorted[middle] = 0
 	}
 	for pair := range slices.Chunk(r.List(5), 2) {
-		// A group with one job can be in the sample by chance, and must not look like one with hundreds.
+		// For example, a group needs 10 of the 200 sampled jobs to get an estimate. A group with a single job can
+		// be in the sample by chance, and must not be reported with hundreds of jobs.
 		isFrequent := pair.Int(1) >= max(read/20, 4)
 		if read == inbox || isFrequent {
 			unsorted[pair.Str(0)] = pair.Int(1) * inbox / read

@@ -11,7 +11,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// sized are the keys of a queue that may become large.
+// When Redis runs short of memory, an operator needs to know what fills it. Bytes tells how much memory each queue
+// uses, and Kinds tells which kinds of jobs use the memory of one queue. Both estimate from samples, so that
+// measuring a large queue does not block Redis.
+
+// sized lists the keys of a queue that can become large. Bytes measures only these keys.
 var sized = []string{"jobs", "tries", "waiting", "fifo", "gaps", "delayed", "active", "senders", "dead", "completed", "cancelled", "meta", "minutes",
 	"results", "progress", "lines", "rates", "groups", "turns", "timers", "slots", "unsorted", "relayed", "saved", "output", "texts"}
 
@@ -40,6 +44,7 @@ func (c Store) Bytes(ctx context.Context, queues ...string) ([]int64, error) {
 	return out, nil
 }
 
+// measure adds up the MEMORY USAGE of each queue's keys, in one round trip.
 func (c Store) measure(ctx context.Context, queues []string, samples ...int) ([]int64, error) {
 	pipe := c.Pipeline()
 	var sizes []*redis.IntCmd

@@ -7,8 +7,8 @@ package queuestore
 
 import "github.com/kelpiehq/kelpie/internal/store"
 
-// Store has the calls of this package.
+// Store adds the calls of this package to a store.Store.
 type Store struct{ *store.Store }
 
-// Of returns the calls for a store or a client.
+// Of returns the Store of this package for a store.Store or a queue.Client.
 func Of(owner store.Owner) Store { return Store{store.Of(owner)} }

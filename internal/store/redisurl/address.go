@@ -19,6 +19,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
 )
 
+// A Redis address usually contains a password, and an error about the address ends up in logs. So the first part of
+// this file explains what is wrong with an address, without quoting the password. The second part handles the
+// parameters that Kelpie adds to the URLs of go-redis, which name certificates and a password file (identity). The
+// third part parses an address that lists several Sentinels, and connects through them (failover).
+
 // URLError is the error for a Redis address that Connect or Open cannot use. It matches ErrBadInput in errors.Is.
 type URLError struct {
 	// URL is the address, with the user and the password removed.
@@ -36,6 +41,7 @@ func (e *URLError) Error() string {
 // Unwrap returns ErrBadInput.
 func (e *URLError) Unwrap() error { return jobdata.ErrBadInput }
 
+// badURL returns a URLError for an address, from which it removes the credentials.
 func badURL(address, why string) error { return &URLError{redact(address), why} }
 
 const quotes = `"'` + "`"
@@ -45,7 +51,8 @@ var (
 	badOptions = regexp.MustCompile(`^redis: unexpected option: ([a-z_]+(?:, [a-z_]+)*)$`)
 )
 
-// wrongPart says which part of the address of a server made the parser fail.
+// wrongPart turns err, the error from parsing the address of a single server, into a reason that names the wrong
+// part of the address and says how to correct it.
 func wrongPart(address string, err error) string {
 	scheme, rest, hasScheme := strings.Cut(address, "://")
 	switch {
@@ -92,8 +99,9 @@ func checkFragment(address string) error {
 
 var knownScheme = regexp.MustCompile(`^(unix|rediss?(\+sentinel|\+cluster)?)$`)
 
-// passwordBreaksOff reports whether the password has an unescaped /, ? or #. The host then
-// seems to end there, and an @ follows that belongs to no parameter.
+// passwordBreaksOff reports whether the password contains a /, ? or # that is not percent-encoded, as in
+// redis://:ab/cd@db. rest is the address without its scheme. To a URL parser the host seems to end at that
+// character, and an @ follows that belongs to no parameter.
 func passwordBreaksOff(rest string) bool {
 	end, at := strings.IndexAny(rest, "/?#"), strings.LastIndexByte(rest, '@')
 	return end > 0 && at > end && !strings.Contains(rest[end:at], "=")
@@ -114,16 +122,18 @@ func wrongHost(rest string, err error) string {
 	return "the host is not understood"
 }
 
-// identity holds the URL parameters with which client and server authenticate each other; see
-// Connect. Secrets stay in files, out of command lines and the environment.
+// identity contains the parameters of an address with which the client and the server authenticate each other.
+// queue.Connect describes them. The parameters name files, so that secrets stay out of command lines and the
+// environment.
 //
-// cert, key and password_file are read anew for each connection, so that they
-// can be changed while the program runs. ca is read again after a certificate that it cannot verify.
+// The files cert, key and password_file are read again for each connection, so that they can be replaced while the
+// program runs. The file ca is read again when a server's certificate cannot be verified.
 type identity struct {
 	ca, cert, key, serverName, passwordFile string
 }
 
-// takeIdentity removes the identity parameters from an address and returns them.
+// takeIdentity removes the parameters of identity from an address, because go-redis would reject them. It returns
+// the rest of the address, and the values of these parameters.
 func takeIdentity(address string) (rest string, id identity, err error) {
 	rest, query, has := strings.Cut(address, "?")
 	if !has {
@@ -230,6 +240,7 @@ func readText(path string) ([]byte, error) {
 	return plaintext.Decode(b), nil
 }
 
+// fileFault returns an ErrBadInput that names the parameter whose file cannot be used.
 func fileFault(what string, err error) error {
 	return fmt.Errorf("%s of the Redis address: %w%w", what, err, jobdata.BadInput)
 }
@@ -239,22 +250,23 @@ func isSentinel(address string) bool {
 	return strings.HasPrefix(address, "redis+sentinel://") || strings.HasPrefix(address, "rediss+sentinel://")
 }
 
-// failover is a parsed Sentinel address.
+// failover is a parsed Sentinel address. Sentinels are the processes that watch the master of Redis, and tell a
+// client which server is the master at present.
 type failover struct {
 	master    string
 	sentinels []string
 	user      string // user and password log in to the Sentinels
 	password  string
-	server    *redis.Options // of the servers
+	server    *redis.Options // the options for the connections to the Redis servers
 	id        identity       // for both servers and Sentinels
 	moving    bool           // moving=tls, which "kelpie machines apply --tls" gives to its nodes
 }
 
 const sentinelPort = "26379"
 
-// parseSentinel reads redis+sentinel://[user:password@]host:port,.../MASTER[/db][?options].
-// A URL has one host, so the list is taken out before the rest is read as the
-// address of a server.
+// parseSentinel parses redis+sentinel://[user:password@]host:port,.../MASTER[/db][?options]. A URL can have only
+// one host. So parseSentinel takes out the list of Sentinels and the master's name, and parses the rest as the
+// address of a single server.
 func parseSentinel(address string) (*failover, error) {
 	if err := checkFragment(address); err != nil {
 		return nil, err
@@ -294,7 +306,7 @@ func parseSentinel(address string) (*failover, error) {
 	f.user, f.password = values.Get("sentinel_username"), values.Get("sentinel_password")
 	values.Del("sentinel_username")
 	values.Del("sentinel_password")
-	if scheme == "rediss+sentinel" && values.Get("moving") == "tls" { // any other is an unknown parameter
+	if scheme == "rediss+sentinel" && values.Get("moving") == "tls" { // any other use of moving is rejected below
 		f.moving = true
 		values.Del("moving")
 	}
@@ -312,7 +324,7 @@ func parseSentinel(address string) (*failover, error) {
 	return f, nil
 }
 
-// withPort adds the usual port to a host without one.
+// withPort adds the port usual to a host that has no port. It also reports whether the host is valid.
 func withPort(host, usual string) (string, bool) {
 	name, port, err := net.SplitHostPort(host)
 	if err != nil {
@@ -325,7 +337,7 @@ func printable(s string) bool {
 	return strings.IndexFunc(s, func(r rune) bool { return r <= ' ' || r > '~' }) < 0
 }
 
-// connect returns a client that follows the master.
+// connect returns a client that asks the Sentinels for the master, and follows the master after a failover.
 func (f *failover) connect(tune []func(*redis.Options)) (*redis.Client, error) {
 	trusted, err := f.id.apply(f.server)
 	if err != nil {

@@ -28,11 +28,11 @@ var inlineCA = regexp.MustCompile(`([?&]ca=)[^&@/]{64,}`)
 // restorePlus undoes what an address does to the text of a PEM file: each + that is not escaped arrives as a space.
 var restorePlus = strings.NewReplacer(" CERTIFICATE-----", " CERTIFICATE-----", " ", "+")
 
-// authorities are the certificates of the parameter ca. It is safe for concurrent use.
+// authorities contains the certificates of the parameter ca. It is safe for concurrent use.
 type authorities struct {
-	file    string // "" if the address has the certificates themselves
-	first   *x509.CertPool
-	current atomic.Pointer[x509.CertPool]
+	file    string                        // "" if the address contains the certificates themselves
+	first   *x509.CertPool                // as first read; a tls.Config with these RootCAs got them from the address
+	current atomic.Pointer[x509.CertPool] // as last read
 }
 
 // readAuthorities reads the parameter ca: the name of a file, or the certificates themselves.
@@ -73,7 +73,8 @@ func (a *authorities) dial(config *tls.Config, connect func(*tls.Config) (net.Co
 	return conn, err
 }
 
-// explainUnknown words the error that the authority of a server's certificate is not in config. a may be nil.
+// explainUnknown returns the message for a server whose certificate comes from an unknown authority. The message
+// says where the trusted authorities were set: in the address, or in the program's own config. a may be nil.
 func (a *authorities) explainUnknown(config *tls.Config) string {
 	const text = "the certificate of the server is not from an authority in "
 	isOfAddress := a != nil && config != nil && config.RootCAs == a.first
@@ -89,7 +90,8 @@ func (a *authorities) isFileOf(config *tls.Config) bool {
 	return a != nil && a.file != "" && config != nil && config.RootCAs == a.first
 }
 
-// setDialer lets o, the options for one server, connect through dial. a may be nil.
+// setDialer changes o, the options for one server, so that its connections are made through a.dial. That is needed
+// only if the program has set a Dialer, or if the authorities come from a file. a may be nil.
 func (a *authorities) setDialer(o *redis.Options) {
 	if o.Dialer != nil {
 		adaptDialer(o, a)

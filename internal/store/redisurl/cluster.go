@@ -14,6 +14,12 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
 )
 
+// An address such as redis+cluster://db1:6379,db2:6379 lists some servers of a Redis Cluster, called seeds, from
+// which the client learns about the other servers. Package rediscluster routes the commands. This file parses the
+// address, and gives that package a connection pool for each server, with the credentials and settings of the
+// address. With TLS it must also choose the name to expect in each server's certificate, because the address does
+// not list every server.
+
 // Open is like Connect, but also accepts the address of a Redis Cluster.
 func Open(address string, tune ...func(*redis.Options)) (redis.UniversalClient, error) {
 	if !isCluster(address) {
@@ -32,7 +38,7 @@ func Open(address string, tune ...func(*redis.Options)) (redis.UniversalClient, 
 	}
 	applyTuning(c.server, tune)
 	if config := c.server.TLSConfig; config != nil && config.ServerName != c.firstHost() {
-		c.id.serverName = config.ServerName // the program's own, if it has set one
+		c.id.serverName = config.ServerName // the address or the program has set a name for all servers
 	}
 	return rediscluster.New(rediscluster.Options{Seeds: c.seeds, Connect: c.connect, Home: jobdata.SharedName}), nil
 }
@@ -44,11 +50,13 @@ func isCluster(address string) bool {
 // clusterAddress is a parsed address of a Redis Cluster.
 type clusterAddress struct {
 	seeds   []string
-	server  *redis.Options // of the first seed
+	server  *redis.Options // the options of the first seed, which are copied for each server
 	id      identity
 	trusted *authorities // nil without ca
 }
 
+// parseCluster parses the address of a Redis Cluster. A URL can have only one host, so it parses the address once
+// for each seed, as the address of a single server.
 func parseCluster(address string) (c clusterAddress, err error) {
 	if err := checkFragment(address); err != nil {
 		return c, err
@@ -86,7 +94,7 @@ func (c clusterAddress) connect(addr string, check func(context.Context, *redis.
 	o := *c.server
 	if check != nil {
 		o.OnConnect = func(ctx context.Context, conn *redis.Conn) error {
-			if own := c.server.OnConnect; own != nil { // it may log in
+			if own := c.server.OnConnect; own != nil { // the program's hook runs first, because it may log in
 				if err := own(ctx, conn); err != nil {
 					return err
 				}
@@ -110,10 +118,11 @@ func (c clusterAddress) firstHost() string {
 	return host
 }
 
-// namesOf returns the names of which the certificate of the server at addr must have one, the likelier name first.
+// namesOf returns the names that are accepted in the certificate of the server at addr, the likelier name first.
 //
-// Unless the address or the program sets a name, that is the host in addr, or the first host of the address. The second
-// is for managed services: they give out a single host name for their certificates, and announce IP addresses.
+// If the address or the program sets a server name, only that name is accepted. Otherwise the names are the host in
+// addr, and the first host of the address. The second name is for managed services, which give out a single host
+// name for their certificates, and announce their servers by IP address.
 func (c clusterAddress) namesOf(addr string) []string {
 	if c.id.serverName != "" {
 		return []string{c.id.serverName}
@@ -127,7 +136,8 @@ func (c clusterAddress) namesOf(addr string) []string {
 	return names
 }
 
-// dialerFor returns a dialer with TLS that asks for each of some names, until the server's certificate has that name.
+// dialerFor returns a dialer that connects with TLS. It tries the names in order, and goes on to the next name only
+// if the server's certificate does not match the name.
 func (c clusterAddress) dialerFor(names []string) func(context.Context, string, string) (net.Conn, error) {
 	return func(ctx context.Context, network, addr string) (conn net.Conn, err error) {
 		for _, name := range names {

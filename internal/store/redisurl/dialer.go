@@ -12,11 +12,13 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/netio"
 )
 
-// This file combines two sources of options for go-redis: the address, and a program's changes. Without it, a new
-// tls.Config would drop the parameter ca. And two changes would send the password of a rediss:// address in clear:
-// clearing TLSConfig, and setting a Dialer, because go-redis ignores TLSConfig once it has a dialer.
+// The options of go-redis come from two sources: the address, and the functions with which a program tunes them.
+// This file keeps the program's changes from undoing the TLS settings of the address. Without it, a program that
+// sets its own tls.Config would lose the parameter ca. A program that clears TLSConfig or sets a Dialer would even
+// send the password of a rediss:// address unencrypted, because go-redis ignores TLSConfig once it has a Dialer.
 
-// applyTuning lets the program's functions change o. What they leave empty in TLSConfig then comes from the address.
+// applyTuning calls the program's functions on o. It then fills each TLS setting that they have left empty with the
+// value from the address.
 func applyTuning(o *redis.Options, tune []func(*redis.Options)) {
 	ofAddress := o.TLSConfig.Clone()
 	for _, t := range tune {
@@ -25,7 +27,7 @@ func applyTuning(o *redis.Options, tune []func(*redis.Options)) {
 	if ofAddress == nil {
 		return
 	}
-	c := cmp.Or(o.TLSConfig, ofAddress).Clone() // the program may share its own
+	c := cmp.Or(o.TLSConfig, ofAddress).Clone() // a copy, because the program may use its tls.Config elsewhere
 	c.ServerName = cmp.Or(c.ServerName, ofAddress.ServerName)
 	if c.RootCAs == nil { // a program that names its own authorities wants them checked
 		c.RootCAs, c.InsecureSkipVerify = ofAddress.RootCAs, c.InsecureSkipVerify || ofAddress.InsecureSkipVerify
@@ -36,8 +38,9 @@ func applyTuning(o *redis.Options, tune []func(*redis.Options)) {
 	o.TLSConfig = c
 }
 
-// adaptDialer makes the program's dialer in o fit for Kelpie. The new dialer adds TLS to each connection that lacks
-// it, if o has a TLSConfig. It also adds deadlines, which a connection through SSH lacks. trusted may be nil.
+// adaptDialer wraps the Dialer that the program has set in o, if there is one. If o has a TLSConfig, the wrapper
+// adds TLS to each connection that lacks it. It also adds support for deadlines, which a connection through SSH
+// lacks. trusted may be nil.
 func adaptDialer(o *redis.Options, trusted *authorities) {
 	dial, config := o.Dialer, o.TLSConfig
 	if dial == nil {

@@ -20,7 +20,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// This file finds out why a connection to Redis could not be made or was closed, so that errors name that cause.
+// A connection to Redis can fail because only one side uses TLS, because the server's certificate comes from an
+// unknown authority, or because Redis has too many clients. go-redis often reports only a closed connection or a
+// timeout, which does not tell the user what to fix. The hooks in this file watch how each connection begins, so
+// that the error can name the cause.
 
 // dialHook is a hook of go-redis that only changes how connections are made.
 type dialHook func(next redis.DialHook) redis.DialHook
@@ -38,11 +41,13 @@ func addErrorHooks(rdb *redis.Client, trusted *authorities) {
 	rdb.AddHook(store.KeyNamer{Redis: rdb})
 }
 
-// hadTLS has the address of each server with which this process has made a TLS handshake.
+// hadTLS contains the address of each server with which this process has completed a TLS handshake. If such a
+// server later hangs up in a handshake, a missing TLS setup is not the likely cause: see store.HandshakeError.
 var hadTLS sync.Map
 
-// explainDial detects a TLS mismatch and a wrong authority. It reports every failure to connect as
-// a dial error, so that callers know that nothing was sent.
+// explainDial returns the hook that explains a failure to connect. It recognizes a server that does not answer in
+// TLS, and a certificate from an unknown authority. It wraps a connection without TLS in a plainConn. It reports
+// every failure as a dial error, so that callers know that no command was sent.
 func explainDial(o *redis.Options, trusted *authorities) dialHook {
 	secure := o.TLSConfig != nil
 	return func(next redis.DialHook) redis.DialHook {
@@ -92,14 +97,15 @@ type socket interface {
 // plainConn is a connection without TLS that reports why the server closed it.
 type plainConn struct {
 	socket
-	answered  atomic.Bool
-	rejection atomic.Pointer[rejectionError] // why Redis closes it
-	readAt    atomic.Int64                   // of the last data, since clockStart
+	answered  atomic.Bool                    // the server has sent its first bytes
+	rejection atomic.Pointer[rejectionError] // the reason that Redis gave for closing the connection, or nil
+	readAt    atomic.Int64                   // when data last arrived, in nanoseconds since clockStart
 }
 
 var clockStart = time.Now()
 
-// justAnswered is less than a round trip.
+// justAnswered is how long after a reply a connection counts as open without a check. It is shorter than a round
+// trip.
 const justAnswered = 50 * time.Microsecond
 
 // SyscallConn is called by go-redis before each command, to check whether the connection is still open. If the
@@ -114,6 +120,8 @@ func (c *plainConn) SyscallConn() (syscall.RawConn, error) {
 // alert is the start of the TLS alert that a server sends to a client without TLS.
 const alert = "\x15\x03"
 
+// Read examines the first reply of the server. A TLS alert, or a connection that is closed without any reply,
+// suggests that the server expects TLS.
 func (c *plainConn) Read(p []byte) (int, error) {
 	n, err := c.socket.Read(p)
 	if err == nil {
@@ -135,6 +143,7 @@ func (c *plainConn) Read(p []byte) (int, error) {
 	return n, err
 }
 
+// Write returns the reason that Redis gave for closing the connection, if the write fails because of that.
 func (c *plainConn) Write(p []byte) (int, error) {
 	n, err := c.socket.Write(p)
 	if err != nil && store.ConnectionLost(err) && c.rejection.Load() == nil { // what Redis said may still be unread
@@ -146,8 +155,9 @@ func (c *plainConn) Write(p []byte) (int, error) {
 	return n, c.explain(err)
 }
 
-// saveRejection saves the first reply if it rejects the connection. go-redis may consume it as the
-// reply to one of its own commands.
+// saveRejection remembers the first reply if Redis rejects the connection with it, for example because it has too
+// many clients. go-redis may consume that reply as the answer to one of its own commands, and the caller would then
+// see only a closed connection.
 func (c *plainConn) saveRejection(text string) {
 	line, _, _ := strings.Cut(text, "\r\n")
 	said, isError := strings.CutPrefix(line, "-")

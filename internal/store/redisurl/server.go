@@ -23,7 +23,7 @@ import (
 )
 
 // Connect returns a client of a single server, or of a master that Sentinels watch. It does not connect yet.
-// queue.Connect describes the address and tune.
+// queue.Connect describes the forms of the address, and the functions in tune.
 func Connect(address string, tune ...func(*redis.Options)) (*redis.Client, error) {
 	if isSentinel(address) {
 		f, err := parseSentinel(address)
@@ -91,6 +91,8 @@ func ParseURL(address string) (*redis.Options, error) {
 	return o, nil
 }
 
+// parseServerURL parses the address of a single server, without reading the files that it names. Its errors contain
+// no password.
 func parseServerURL(address string) (*redis.Options, identity, error) {
 	if err := checkFragment(address); err != nil {
 		return nil, identity{}, err
@@ -108,6 +110,9 @@ func parseServerURL(address string) (*redis.Options, identity, error) {
 	return o, id, nil
 }
 
+// serverOptions parses the address of a single server with go-redis, and applies the settings that Kelpie needs. It
+// turns off the retries of go-redis, because Kelpie decides itself which commands are safe to repeat. It sets short
+// timeouts, unless the address has its own.
 func serverOptions(address string) (*redis.Options, identity, error) {
 	rest, id, err := takeIdentity(address)
 	if err != nil {
@@ -137,8 +142,9 @@ func serverOptions(address string) (*redis.Options, identity, error) {
 // connections after a minute or more, and the next command would then time out.
 const idleFor = 30 * time.Second
 
-// redact hides everything between the scheme and the last "@", even if the scheme is missing.
-// It hides the whole address if that is not a URL, and leaves out the certificates in ca.
+// redact returns an address in a form that is safe to show in an error. It hides everything between the scheme and
+// the last "@", even if the scheme is missing. It hides the whole address if that is not a URL, and it leaves out
+// the certificates in the parameter ca.
 func redact(address string) string {
 	address = inlineCA.ReplaceAllString(address, "${1}...")
 	scheme, rest, hasScheme := strings.Cut(address, "://")
