@@ -11,6 +11,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
+// A program sometimes needs the outcome of a job that it has enqueued, for example to answer a web request with the
+// job's result. Await waits for one job and decodes its result, Client.Wait returns the job's whole record, and
+// Client.Ends reports every job of a queue that ends. Package jobstore does the waiting.
+
 // MaxResult is the largest result that a handler can pass to [Job.Result], in bytes: 64 KiB.
 const MaxResult = jobdata.MaxResult
 

@@ -13,15 +13,24 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/jobstore"
 )
 
-// This file runs bulk operations, such as CancelAll, while the queue keeps working.
+// This file runs bulk operations, such as CancelAll, while nodes keep working on the queue.
 //
-// An operation first walks through its states, one after the other. A job that changes its state meanwhile can
-// escape that walk: for example, it goes from a state that the walk has yet to read into a state that the walk
-// has finished. So an operation on several states, or on jobs that an earlier Count has recorded ("counted
-// jobs"), then scans all unfinished jobs of the queue. It changes the jobs that it has missed. If a missed job is
-// in a state that the operation does not cover, it reports the job in Progress.Left.
+// Suppose that CancelAll cancels the unfinished jobs of a queue. It first walks through the states, one after the
+// other, and cancels each page of jobs that it reads. Meanwhile a delayed job becomes due, after the walk has
+// finished the waiting jobs and before it has read the delayed jobs. The walk misses that job. So the operation
+// then scans all unfinished jobs, in a way that finds a job even while its state changes, and cancels the jobs that
+// it has missed. walk.go implements both the walk and the scan.
+//
+// The scan is needed if an operation covers several states, or if it is limited to counted jobs. These are the jobs
+// that an earlier Count has recorded, when an operator was asked to confirm the operation (bulkstore.Scope.Only).
+// If a counted job has changed to a state that the operation does not cover, it is reported in Progress.Left.
+//
+// Two sorts of jobs are set aside and changed last: the jobs of strictly ordered groups (strictbulk.go), and in a
+// retry the undo jobs of flows (retry.go).
 
-// bulk describes an operation on many jobs.
+// bulk describes a bulk operation. op is "cancel", "remove", "retry", "edit" or "reschedule", and allowed lists the
+// states in which the operation can change jobs. act sends one command for some jobs, and returns the script's
+// outcome letter for each id. Its argument from lists the states that the jobs may have, separated by spaces.
 type bulk struct {
 	op, queue string
 	state     State
@@ -30,11 +39,12 @@ type bulk struct {
 	act       func(ctx context.Context, from State, ids []string) (string, error)
 }
 
-// bulkRefusals are the outcomes that leave a job as it is, by operation.
+// bulkRefusals maps, for each operation, the outcome letters with which its script refuses a job to their errors.
 var bulkRefusals = map[string]map[byte]error{"retry": jobstore.RetryRefusals, "edit": jobstore.EditRefusals, "reschedule": jobstore.RescheduleRefusals}
 
 // send applies the operation to the jobs in ids that are in one of the states. If the jobs are large, the script
-// handles only the first few. step.Looked tells how many, so that the caller can send the rest again.
+// handles only the first few, and marks the next job with the letter L. step.Looked tells how many jobs were
+// handled, so that the caller can send the rest again. The letter M means that a job has changed to another state.
 func (b bulk) send(ctx context.Context, states []State, ids []string) (step bulkstore.Ended, refused []Result, err error) {
 	var from []string
 	for _, s := range states {
@@ -64,7 +74,7 @@ func (b bulk) send(ctx context.Context, states []State, ids []string) (step bulk
 	return step, refused, nil
 }
 
-// add counts a step, of which the jobs in refused have failed.
+// add adds one step to the progress. refused lists the jobs of that step that could not be changed.
 func (p *Progress) add(step bulkstore.Ended, refused []Result) {
 	p.Looked += step.Looked
 	p.Done += int64(len(step.IDs))
@@ -79,24 +89,27 @@ func (p *Progress) totals() Progress {
 	return Progress{Looked: p.Looked, Done: p.Done, Skipped: p.Skipped}
 }
 
-// bulkRun is one run of an operation.
+// bulkRun contains the state of a bulk operation while a caller ranges over it.
 type bulkRun struct {
 	bulk
 	client *Client
 	yield  func(Progress, error) bool
-	states []State // in which its jobs were selected
-	from   []State // from which it takes them
+	states []State // the states in which the jobs were selected
+	from   []State // the states in which it changes a job; followDead can replace them
 
 	progress Progress
-	taken    int64           // jobs that count towards the limit: done or set aside
-	handled  map[string]bool // jobs that it must skip if it meets them again: told to stop, refused, or named as left
-	moved    seenIDs         // the same for the many jobs that a reschedule has put further on
+	taken    int64           // how many jobs count towards Filter.Limit: changed or set aside
+	handled  map[string]bool // jobs to skip if they turn up again: active when changed, refused, or reported as left
+	moved    seenIDs         // rescheduled jobs, which the walk can meet again at their new due time
 	willScan bool            // the scan is still to come
 
-	willLookAgain bool     // an edit tries once more before it names a job as left
-	again         []string // these jobs
+	willLookAgain bool     // an edit tries a job once more before it reports the job as left
+	again         []string // the jobs for that second try
 }
 
+// bulk returns the iterator that runs a bulk operation. It validates the arguments and takes a snapshot of the
+// queue, so that jobs which arrive later are skipped. It then changes the jobs, and finally the jobs that were set
+// aside. If the caller has provided scope.Strict, the caller finishes those jobs itself.
 func (c *Client) bulk(ctx context.Context, b bulk) iter.Seq2[Progress, error] {
 	return func(yield func(Progress, error) bool) {
 		r := bulkRun{bulk: b, client: c, yield: yield, states: b.filter.statesOf(b.state), handled: map[string]bool{}, moved: seenIDs{}}
@@ -114,7 +127,8 @@ func (c *Client) bulk(ctx context.Context, b bulk) iter.Seq2[Progress, error] {
 			yield(Progress{}, store.Wrap(b.op, b.queue, "", err))
 			return
 		}
-		// In each other state a group has one strict job at most.
+		// Only waiting and delayed jobs need to be set aside. In each other state, a group has one strict job at
+		// most.
 		coversQueuedJobs := b.state == Waiting || b.state == Delayed || b.state == Unfinished
 		ownsStrict := scope.Strict == nil && coversQueuedJobs
 		if ownsStrict {
@@ -127,12 +141,13 @@ func (c *Client) bulk(ctx context.Context, b bulk) iter.Seq2[Progress, error] {
 	}
 }
 
-// adaptScope prepares the scope for the operations that end no job.
+// adaptScope chooses which jobs an edit or a reschedule sets aside, because the default is made for operations that
+// end jobs. It also lets an edit reach the jobs that a node keeps claiming and returning: see jobstore.AwaitReturn.
 func (r *bulkRun) adaptScope() {
 	scope := &r.filter.scope
 	aside := cmp.Or(scope.Strict, bulkstore.NewSetAside())
 	switch r.op {
-	case "edit": // it leaves no gap in a group
+	case "edit": // an edit leaves no gap in a group, so it sets nothing aside
 		aside.Takes = func(Order, State) bool { return false }
 		scope.Start = new(scope.Start.WithReturned())
 		r.willLookAgain = true
@@ -142,7 +157,8 @@ func (r *bulkRun) adaptScope() {
 	}
 }
 
-// run deals with all jobs but the strict ones. It returns false if the iteration must stop.
+// run changes all jobs except those that are set aside: first in a walk, and then in a scan if the walk can have
+// missed jobs. It returns false if the iteration must stop.
 func (r *bulkRun) run(ctx context.Context) bool {
 	counted := r.filter.scope.Only.Exact() && slices.Contains(bulkstore.UnfinishedStates, r.states[0])
 	if counted {
@@ -161,7 +177,8 @@ func (r *bulkRun) run(ctx context.Context) bool {
 	return r.followDead(ctx)
 }
 
-// lookAgain edits the jobs that were active for a moment. It returns false if the iteration must stop.
+// lookAgain gives an edit its second try for the jobs that had left their state, usually because they were active
+// for a moment. It returns false if the iteration must stop.
 func (r *bulkRun) lookAgain(ctx context.Context) bool {
 	r.willLookAgain = false
 	if len(r.again) == 0 {
@@ -190,7 +207,8 @@ func (r *bulkRun) followDead(ctx context.Context) bool {
 	return r.pass(ctx, onlyMatches(r.client.filterPages(ctx, r.queue, Dead, r.filter, start, pages)))
 }
 
-// onlyMatches keeps a further pass from counting the jobs that do not match a second time.
+// onlyMatches makes a second pass count only the jobs that match the filter. The first pass has already counted the
+// other jobs as skipped.
 func onlyMatches(parts iter.Seq2[filtered, error]) iter.Seq2[filtered, error] {
 	return func(yield func(filtered, error) bool) {
 		parts(func(part filtered, err error) bool {
@@ -200,7 +218,8 @@ func onlyMatches(parts iter.Seq2[filtered, error]) iter.Seq2[filtered, error] {
 	}
 }
 
-// complete reports whether the operation has all the jobs that it may take.
+// complete reports whether the operation is done, because it has reached Filter.Limit or has handled all counted
+// jobs.
 func (r *bulkRun) complete() bool { return r.filter.room(r.taken) == 0 || r.filter.scope.Only.Empty() }
 
 // pass applies the operation to each page of parts, and yields the progress after each page. It returns false if
@@ -251,7 +270,8 @@ func (r *bulkRun) choose(part filtered) (ids []string) {
 	return ids
 }
 
-// change acts on jobs, in several commands if they are large.
+// change applies the operation to some jobs, in several commands if the jobs are large. In a retry, it first sets
+// the undo jobs of flows aside.
 func (r *bulkRun) change(ctx context.Context, ids []string) error {
 	if undo := r.filter.scope.Undo; undo != nil {
 		ids = slices.DeleteFunc(ids, undo.Has) // a job may be listed twice
@@ -267,7 +287,7 @@ func (r *bulkRun) change(ctx context.Context, ids []string) error {
 		if err != nil {
 			return err
 		}
-		if r.willScan { // they may be back by then
+		if r.willScan { // do not report these jobs yet, because they may be back in their state when the scan comes
 			step.Left = nil
 		}
 		r.record(step, refused)
@@ -276,7 +296,9 @@ func (r *bulkRun) change(ctx context.Context, ids []string) error {
 	return nil
 }
 
-// record adds a step to the progress, and sees to it that its jobs are not reported again.
+// record adds a step to the progress, and remembers the jobs of the step, so that a later page or the scan does not
+// change or report them again. While an edit has its second try to come, the jobs that have left their state are
+// kept for that try instead of being reported.
 func (r *bulkRun) record(step bulkstore.Ended, refused []Result) {
 	if r.willLookAgain {
 		for _, id := range step.Left {

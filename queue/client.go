@@ -15,6 +15,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/sender"
 )
 
+// Every program that uses Kelpie begins by creating a Client. This file contains its options, New and Close, and
+// the other files of the package add its methods. A Client mostly validates arguments and converts types. The
+// packages below internal/store, whose clients New creates, send the commands to Redis.
+
 // Options configures a Client. The zero value suits production. The options of a single job are in [JobOptions].
 type Options struct {
 	// Prefix begins the name of every Redis key that Kelpie uses. Clients and nodes with the same Redis and the
@@ -38,7 +42,7 @@ const DefaultMaxPayload = 1 << 20
 // concurrent calls into fewer round trips.
 type Client struct {
 	*clientState
-	jobs *jobstore.Client // it has the only state in which clients with one clientState differ: see controls.WithReach
+	jobs *jobstore.Client // contains the only state that a derived client does not share: see controls.WithReach
 }
 
 // clientState is shared by a client from New and all clients that controls.WithReach derives from it.
@@ -51,7 +55,8 @@ type clientState struct {
 	hooks  atomic.Pointer[[]EnqueueHook]
 }
 
-// storeHolder lets Kelpie's own packages call store.Of with a Client. Under the name Holder, the field would be public.
+// storeHolder is embedded in a Client, so that Kelpie's own packages can call store.Of with the Client. The alias
+// keeps the embedded field private: under the name Holder, the field would be exported.
 type storeHolder = store.Holder
 
 // New returns a client that stores its jobs in rdb. It does no I/O and starts no goroutine, so it succeeds even

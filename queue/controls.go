@@ -12,10 +12,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 )
 
-// Kelpie's own packages need more of a Client, a Request and a Filter than users do. For example, the HTTP API must
-// give a job an idempotency key. As exported methods, these calls would stand in the documentation that users read,
-// and would be promises to them. So they are methods of the private type controls. Package
-// internal/features/queuecontrol offers them to the rest of Kelpie, and explains each.
+// Kelpie's own packages need more from a Client, a Request and a Filter than users do. For example, the HTTP API
+// must give a job an idempotency key. As exported methods, these calls would appear in the documentation that users
+// read, and would be promises to them. So they are methods of the private type controls, which init stores in a
+// variable of an internal package. Package internal/features/queuecontrol offers the methods to the rest of Kelpie,
+// and its interface Calls explains each method.
 
 func init() { jobstore.QueueControls = controls{} }
 

@@ -9,6 +9,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 )
 
+// There are two ways to count jobs. If the filter has no conditions, Redis knows the number at once (countAll).
+// Otherwise the jobs must be read a page at a time (countMatches). Kelpie's own commands also count before they ask
+// an operator to confirm a bulk operation. Such a count records the jobs in the filter's scope, so that the
+// operation changes only the jobs that were confirmed.
+
 // Count returns how many jobs of a queue are in state s and match the filter. It stops counting at Filter.Limit.
 // Pass Unfinished to count waiting, delayed and active jobs together.
 //
@@ -24,6 +29,8 @@ func (c *Client) Count(ctx context.Context, queue string, s State, f Filter) (n 
 	}
 	if !f.reads() && len(f.IDs) == 0 {
 		n, err = c.countAll(ctx, queue, s, f, sizes)
+		// The number is all that is needed, unless the caller wants the jobs recorded and the record has room for
+		// them.
 		if err != nil || n == 0 || !f.scope.Record.Reserve(n) {
 			return n, store.Wrap("count", queue, "", err)
 		}
@@ -33,7 +40,7 @@ func (c *Client) Count(ctx context.Context, queue string, s State, f Filter) (n 
 	return n, store.Wrap("count", queue, "", err)
 }
 
-// room returns how many more jobs the limit allows after n.
+// room returns how many more jobs Filter.Limit allows after n jobs were selected.
 func (f *Filter) room(n int64) int64 {
 	if f.Limit == 0 {
 		return math.MaxInt64
@@ -63,7 +70,7 @@ func (c *Client) countMatches(ctx context.Context, queue string, s State, f Filt
 	}
 	var passes []iter.Seq2[filtered, error]
 	scans := s == Unfinished && len(f.IDs) == 0
-	if !scans || f.Limit > 0 { // a limit takes the first jobs, and a scan has no order
+	if !scans || f.Limit > 0 { // a limit selects the first jobs, so walk first, because a scan has no order
 		passes = append(passes, c.walk(ctx, queue, s, f))
 	}
 	if scans {

@@ -13,9 +13,13 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/deadstore"
 )
 
+// After an outage a queue can contain 50,000 dead jobs that have failed for only three reasons. An operator wants
+// to see those three causes, and then retry the jobs of the cause that she has fixed. So Client.DeadGroups counts
+// the dead jobs by their kind and their last error, without the numbers and ids in which the errors differ.
+
 const (
-	listedGroups = 200     // that DeadGroups returns
-	maxCauses    = 100_000 // counted per queue with a filter; it bounds the memory
+	listedGroups = 200     // the most groups that DeadGroups returns
+	maxCauses    = 100_000 // the most causes that a call with a filter counts in one queue, to bound its memory
 )
 
 // DeadGroup summarizes the dead jobs of a queue that have failed for the same cause: they have the same kind and,
@@ -85,7 +89,7 @@ func (c *Client) DeadGroups(ctx context.Context, f Filter, queues ...string) (De
 	return out, errors.Join(append(broken, away.OrNil())...)
 }
 
-// groupDead adds the groups of one queue.
+// groupDead adds the groups of one queue to out, and then keeps only the largest groups there.
 func (c *Client) groupDead(ctx context.Context, queue string, f *Filter, out *DeadGroups) error {
 	causes, err := c.countDead(ctx, queue, f, out)
 	if err != nil {
@@ -107,8 +111,8 @@ func (c *Client) groupDead(ctx context.Context, queue string, f *Filter, out *De
 	return nil
 }
 
-// countDead counts the matching dead jobs of one queue. A job whose cause finds no room counts as a group of its own
-// in out.MoreGroups.
+// countDead counts the matching dead jobs of one queue by cause. Once it has found maxCauses causes, each job with
+// a further cause counts as a group of its own in out.MoreGroups.
 func (c *Client) countDead(ctx context.Context, queue string, f *Filter, out *DeadGroups) (deadstore.Tally, error) {
 	if !f.reads() {
 		if err := checkState(queue, Dead); err != nil {

@@ -12,6 +12,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/jobstore"
 )
 
+// A stored job can be wrong: its payload has a mistake, its kind is misspelt, or it is in a queue that no node
+// serves. An edit repairs the job and keeps its id, so that a program that waits for the job still gets its result.
+// Package jobstore sends the commands, and moves jobs between queues.
+
 // Edit describes a change to a stored job, for [Client.Edit] and [Client.EditAll]. A field with its zero value
 // changes nothing. At least one field must be set.
 type Edit struct {
@@ -68,6 +72,7 @@ func (c *Client) EditAll(ctx context.Context, queue string, s State, f Filter, e
 	if f.scope.States == nil {
 		f.scope.States = []State{Waiting, Delayed}
 	}
+	// Kelpie's own packages reschedule many jobs through this method, by setting a due time in the filter's scope.
 	if f.scope.Due != nil {
 		return c.rescheduleAll(ctx, queue, s, f, *f.scope.Due)
 	}
@@ -85,6 +90,8 @@ func (c *Client) EditAll(ctx context.Context, queue string, s State, f Filter, e
 			run = c.jobs.NewEditor(ctx, queue, change)
 			finished, err = run.FinishEarlier(ctx)
 		}
+		// The jobs of an interrupted earlier move have just arrived in the new queue. They count as done by this
+		// call.
 		var before Progress
 		before.add(finished, nil)
 		if err != nil {

@@ -6,6 +6,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
+// The errors are defined in internal packages, because the store and the nodes return them too. This file gives
+// them their public names. Where it matters, a comment says whether the failed call has changed anything, because
+// a caller needs to know that before it repeats the call.
+
 // The errors that calls of this package return. Test for them with errors.Is, because they are wrapped in a
 // message that names the job, the queue or the field.
 var (
@@ -90,7 +94,6 @@ var (
 	ErrCluster = jobdata.ErrCluster
 )
 
-// Errors that only nodes receive.
 var ()
 
 // The reasons why a handler's context ends. Call context.Cause(ctx) in the handler to get the reason.

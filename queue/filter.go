@@ -13,6 +13,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 )
 
+// An operator selects jobs with conditions such as "the jobs of the kind mail.send that have timed out in the last
+// hour". Listings, counts and bulk operations all take these conditions as a Filter. The client checks most
+// conditions itself, on the record of each job (fitsSearched). Payloads are searched inside Redis instead, so that
+// they need not be transferred: see search.go.
+
 // Filter selects jobs for Search, Count and bulk operations such as CancelAll. A job must match every field that
 // is set. The zero value matches all jobs. If a job has ended and only its id is still reserved, it matches no
 // condition on its kind, error or time.
@@ -59,11 +64,12 @@ type Filter struct {
 	// Use it for relative times such as "the last hour" on a Redis Cluster, where each master has its own clock.
 	Shift func(queue string) (since, until time.Duration) `json:"-"`
 
-	scope      bulkstore.Scope
-	onSearched func(jobs int) // called after each step of a search, with the number of jobs that the step has read
+	scope      bulkstore.Scope // ties the call to the other calls of one action of an operator
+	onSearched func(jobs int)  // called after each step of a search, with the number of jobs that the step has read
 }
 
-// statesOf returns the states that s stands for.
+// statesOf returns the states that s stands for. Unfinished stands for waiting, delayed and active, unless the
+// scope narrows it to some of these states.
 func (f *Filter) statesOf(s State) []State {
 	switch {
 	case s != Unfinished:
@@ -82,7 +88,8 @@ func (f Filter) lasting() Filter {
 	return f
 }
 
-// reads reports whether the filter needs the record of each job.
+// reads reports whether the filter has a condition for which the record of each job must be read. IDs and Limit are
+// not such conditions.
 func (f *Filter) reads() bool {
 	return len(f.Kinds) > 0 || f.Group != "" || len(f.Reasons) > 0 || f.Error != "" || f.Cause != "" || f.HasFailed != nil ||
 		!f.Since.IsZero() || !f.Until.IsZero() || f.searches()

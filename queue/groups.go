@@ -10,6 +10,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
+// Jobs that share a key, such as a tenant, form a group. The groups of a queue share its workers fairly, so that
+// one tenant's backlog does not hold up the other tenants. A group can also have its own limits, and can run its
+// jobs in order. The scripts in Redis enforce these rules. This file contains the public types, and the calls that
+// configure and inspect groups.
+
 type (
 	// Order makes the jobs of a group run one after the other; see JobOptions.Order. An ordered job starts only
 	// when no job of its group is active. It then becomes the head of the group, and no other job of the group
@@ -117,6 +122,7 @@ const (
 	GroupIdle = jobdata.GroupIdle
 )
 
+// checkGroup validates the options Group and Order. It replaces NoGroup with "".
 func (o *JobOptions) checkGroup() error {
 	if o.Group == NoGroup {
 		o.Group = ""
@@ -185,7 +191,8 @@ func (g Groups) Limit(ctx context.Context, group string, l GroupLimit) error {
 	return g.configure(ctx, "limit", group, active, rate, weight, "")
 }
 
-// configure sends the arguments of configure.lua for a group.
+// configure calls configure.lua for one group. An empty value leaves its setting unchanged, and "-" removes the
+// setting.
 func (g Groups) configure(ctx context.Context, op, group, limit, rate, weight, paused string) error {
 	return g.c.queues.Configure(ctx, op, g.queue, []any{group, limit, rate, weight, paused})
 }
@@ -206,6 +213,7 @@ func (g Groups) Resume(ctx context.Context, group string) error {
 	return g.set(ctx, "resume", group, "", "0")
 }
 
+// set validates the group's name, and calls configure with the same value for the limit, the rate and the weight.
 func (g Groups) set(ctx context.Context, op, group, values, paused string) error {
 	if err := jobdata.CheckGroup(group); err != nil {
 		return err

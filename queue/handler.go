@@ -9,6 +9,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 )
 
+// This file contains what the author of a handler works with: the states of a job, the description of the current
+// attempt, and the errors with which a handler decides what happens to its job. For example, a handler returns
+// Snooze(time.Minute) to run again in a minute, or Discard(err) to give up. Most names are aliases, because the
+// packages jobdata and jobrun implement them for all of Kelpie.
+
 // State is the stage that a job has reached, such as Waiting or Completed.
 type State = jobdata.State
 

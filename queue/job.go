@@ -12,6 +12,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/jobstore"
 )
 
+// A job has two public forms. JobOptions is what a producer chooses when it enqueues the job, such as the queue,
+// the due time and the number of attempts. Record is what a program gets when it reads the stored job later, with
+// the job's state, errors and result. This file merges and validates the options, and builds a Record from the data
+// in Redis.
+
 // The values that a job gets for the JobOptions that are not set.
 const (
 	// DefaultQueue is the queue named "default".
@@ -135,7 +140,7 @@ type JobOptions struct {
 //	queue.JobOptions{Priority: queue.Priority(3)}
 func Priority(p int) *int { return &p }
 
-// merge combines options field by field. Later ones override earlier ones.
+// merge combines options field by field. A later value overrides an earlier value.
 func merge(all []JobOptions) (m JobOptions) {
 	for i := range all {
 		m.apply(&all[i])
@@ -362,7 +367,7 @@ type Record struct {
 	LogStarts []time.Time
 }
 
-// onlyID reports that the job has ended or was removed, and that only its id stays reserved.
+// onlyID reports whether the job has ended or was removed, and is stored only to keep its id reserved.
 func (r *Record) onlyID() bool { return r.Forgotten && r.Retention == 0 }
 
 // Job returns the job with this id in a queue. Use [Client.Find] if you do not know the queue.
@@ -412,7 +417,9 @@ func newRecord(j *jobstore.Job) Record {
 	return r
 }
 
-// place sets the state and the fields that depend on it.
+// place sets the state of the record, and the fields that follow from the job's entry in the key of that state. The
+// score of the entry is the due time of a delayed job, the time of death of a dead job, and the time at which a
+// completed or cancelled job will be deleted.
 func (r *Record) place(at store.Place, h *jobdata.Header) {
 	r.State = at.State
 	switch at.State {
@@ -434,7 +441,9 @@ func (c *Client) read(ctx context.Context, queue, id string) (Record, error) {
 	return wholeRecord(c.jobs.Read(ctx, queue, id))
 }
 
-// wholeRecord is newRecord for the result of a call that has read all of a job, and not only its header.
+// wholeRecord builds the Record of a job that was read completely. To the fields of newRecord it adds those that
+// listings leave out: the progress, the result, the log and the saved values. If err is not nil, it returns only
+// err.
 func wholeRecord(j *jobstore.Job, err error) (Record, error) {
 	if err != nil {
 		return Record{}, err

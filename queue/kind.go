@@ -11,6 +11,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
+// Redis stores a job as the name of its kind and a payload of bytes. A Kind ties that name to a Go type, so that
+// the compiler checks that producers and handlers agree on the input. Its methods encode the input, add the kind's
+// default options, and pass the resulting Request to a Client.
+
 // Kind is a type of job whose input has the Go type In. Create a Kind with [Define]. A Kind contains only a name
 // and default options, so all goroutines and clients can share it.
 type Kind[In any] struct {
@@ -102,6 +106,7 @@ func (k Kind[In]) request(in In, o []JobOptions) (Request, error) {
 	for i := range o {
 		r.apply(&o[i])
 	}
+	// For a webhook job, the group "host:" stands for the group of the host in the job's URL.
 	if r.Group == jobdata.HostGroup {
 		if webhook, ok := any(in).(interface{ HostGroup() string }); ok {
 			r.Group = webhook.HostGroup()
@@ -116,8 +121,9 @@ func (k Kind[In]) Decode(payload []byte) (in In, err error) {
 	return in, err
 }
 
+// encode turns an input into a payload. It returns an error if JSON would lose a part of the input.
 func encode[In any](kind string, in In) ([]byte, error) {
-	if _, raw := any((*In)(nil)).(*[]byte); raw { // the type counts, as it does for decode
+	if _, raw := any((*In)(nil)).(*[]byte); raw { // decide by the type In and not by the value, as Decode does
 		return any(in).([]byte), nil
 	}
 	v := any(in)

@@ -8,6 +8,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
+// The settings of a queue, such as its rate limit and its capacity, are stored in Redis, so they apply to all nodes
+// together. A setting has two sources. An app can declare it in the configuration of its nodes, and an operator can
+// override it with SetLimits, for example to slow a queue down during an incident. The override applies until
+// ResetLimits removes it.
+
 type (
 	// Limits contains new values for the settings of a queue: see Client.SetLimits. Each limit applies to all
 	// nodes together. A nil field leaves its setting unchanged. A pointer to the zero value removes the

@@ -10,6 +10,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/jobstore"
 )
 
+// These calls get rid of jobs that should not run or are not needed. Cancel ends one job in the state cancelled,
+// Remove deletes one job, and Purge deletes all jobs in some states. Purge takes no filter, so Redis can usually
+// find and delete the jobs without sending their ids to the client. To select jobs with a filter, see CancelAll and
+// RemoveAll in bulk.go.
+
 // Cancel cancels a job. A waiting or delayed job ends at once, and Cancel returns the state Cancelled.
 //
 // For an active job, Cancel returns the state Active and does not wait for the handler. The handler's context
@@ -112,7 +117,8 @@ func (c *Client) purgeByID(ctx context.Context, queue string, states []State, st
 	})
 }
 
-// purge deletes the jobs of one span. It returns false if the iteration must stop.
+// purge deletes the jobs of one span, which is a range of the list or sorted set of one state. It adds each step to
+// p and yields p. It returns false if the iteration must stop.
 func (c *Client) purge(ctx context.Context, queue string, part store.Span, start store.Snapshot, p *Progress, yield func(Progress, error) bool) bool {
 	for step := (jobstore.PurgeStep{From: part.From}); ; {
 		var err error
@@ -130,7 +136,8 @@ func (c *Client) purge(ctx context.Context, queue string, part store.Span, start
 	}
 }
 
-// changeOne does an action to a single job.
+// changeOne applies an action, such as a cancel, to a single job. It follows the job if the job was moved to
+// another queue.
 func (c *Client) changeOne(ctx context.Context, queue, id string, change bulkstore.Change) (State, error) {
 	r := c.jobs.ChangeJobs(ctx, queue, []string{id}, change)[0]
 	return r.State, r.Err

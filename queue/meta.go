@@ -8,6 +8,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
+// A job often needs context that is not part of its input, such as the id of the web request that enqueued it. Such
+// values go into the job's metadata. A program can set them with each enqueue, or register a hook once, which then
+// adds them to every job.
+
 // Meta is the metadata of a job: a few short key-value pairs of strings, such as a request id or a tenant.
 // Handlers and middleware can read it, and operators can search for it. The zero value contains no pairs. A
 // Meta is immutable: Get and Map read it, and With returns a changed copy.
@@ -46,6 +50,8 @@ type EnqueueHook func(ctx context.Context, r Request) map[string]string
 // The hook does not run for the jobs of schedules, or for outbox rows that the client relays. For outbox rows,
 // use the OnEnqueue of outbox.Table.
 func (c *Client) OnEnqueue(hook EnqueueHook) {
+	// Enqueues read the list of hooks without a lock. So replace the list with a longer copy, and try again if
+	// another call has replaced it meanwhile.
 	for hook != nil {
 		old := c.hooks.Load()
 		hooks := []EnqueueHook{hook}

@@ -7,6 +7,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 )
 
+// A deployment script needs to see which nodes are running, and to let a node finish its jobs before the machine is
+// stopped. Both go through Redis, so the client needs no connection to the nodes. NodeInfo is the public part of
+// the larger description that each node stores there (see package nodestore).
+
 // NodeInfo describes a node, which is a process that runs jobs.
 type NodeInfo struct {
 	// Name is the name of the node.

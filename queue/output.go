@@ -7,6 +7,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
+// A handler can write text to Job.Output while it runs, for example the output of a program that it has started.
+// Client.Output lets another process read that text as it arrives. The reader remembers its position, waits for
+// more text, and is told if text is missing or if the job has started over.
+
 // OutputPart is a piece of the text that a job has written as its output. Client.Output yields the pieces in
 // order.
 type OutputPart struct {
@@ -49,12 +53,15 @@ func (c *Client) Output(ctx context.Context, id string) iter.Seq2[OutputPart, er
 	}
 }
 
+// yieldOutput yields the parts of a job's output until the job has ended or the caller leaves its loop. It returns
+// the error with which the loop must end, or nil.
 func (c *Client) yieldOutput(ctx context.Context, id string, yield func(OutputPart, error) bool) error {
 	r, err := c.Find(ctx, id)
 	if err != nil {
 		return err
 	}
 	queue := r.Queue
+	// If the job is moved, this client updates queue, so that the next wait begins in the job's new queue.
 	jobs := c.jobs.WithReach(store.ReportQueue(&queue))
 	for at := (store.OutputQuery{}); ; {
 		out, err := jobs.AwaitOutput(ctx, queue, id, at)
@@ -73,7 +80,7 @@ func (c *Client) yieldOutput(ctx context.Context, id string, yield func(OutputPa
 			if r, err = c.read(ctx, queue, id); err != nil {
 				return err
 			}
-			r.State = out.State // somebody may have retried it since
+			r.State = out.State // report the end that was seen, even if somebody has retried the job since
 			return store.Wrap("follow output", queue, id, r.failure())
 		}
 	}

@@ -14,10 +14,15 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
+// A web page or an HTTP client lists jobs one page at a time, and may send each request to another node. So it
+// cannot use an iterator such as Client.Jobs. JobPage instead returns a cursor, which is a text that encodes the
+// position after the last job that was read. Each call also limits its work, so that a filter that matches few jobs
+// does not keep a request waiting.
+
 // Limits of one call of JobPage.
 const (
-	maxPageReads = 10_000 // jobs, without those that a search drops
-	maxPageSteps = 200    // of a search
+	maxPageReads = 10_000 // jobs whose records are read; the jobs that a search drops do not count
+	maxPageSteps = 200    // steps of a search of payloads or metadata
 	maxPageTime  = 2 * time.Second
 )
 
@@ -30,6 +35,7 @@ type position struct {
 	isBackwards bool // the listing goes towards lower scores
 }
 
+// behind returns the position just after the job m, in the same span as p.
 func (p position) behind(m match) position {
 	p.score, p.id = m.score, m.id
 	return p
@@ -74,6 +80,8 @@ func (c *Client) JobPage(ctx context.Context, queue string, f Filter, cursor str
 		err = c.checkBulk(ctx, queue, Waiting, f, States)
 	}
 	reads, steps, began, limit := 0, 0, time.Now(), cmp.Or(f.Limit, page)
+	// take receives each job with the position after it, or a nil job after a step of a search. When the page is
+	// complete, take sets next and returns false.
 	take := func(p position, m *match) bool {
 		if m == nil {
 			at = p
@@ -99,6 +107,8 @@ func (c *Client) JobPage(ctx context.Context, queue string, f Filter, cursor str
 		}
 		return true
 	}
+	// Go through all spans in order. Skip the spans before the cursor, continue in the cursor's span, and read the
+	// later spans from their start.
 	for i, s := range States {
 		for j := range store.WholeState(s) {
 			switch order := cmp.Or(cmp.Compare(i, at.state), cmp.Compare(j, at.span)); {
@@ -120,7 +130,7 @@ func (c *Client) readSpan(ctx context.Context, queue string, from position, f *F
 	s := States[from.state]
 	from.isBackwards = f.scope.NewestFirst
 	pages := c.groupPages(ctx, queue, s, store.WholeState(s)[from.span:][:1], from, f)
-	if s == Active { // its pages always start with the first job
+	if s == Active { // activePages cannot begin at a position
 		pages = skipTo(from, pages)
 	}
 	for p, err := range c.search(ctx, queue, f, pages) {

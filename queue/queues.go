@@ -12,6 +12,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/queuestore"
 )
 
+// These calls treat a queue as a whole: they report how many jobs it contains, pause it, limit how many of its jobs
+// run at once, and remove it. Each change is stored in Redis, so it applies to all nodes. A removal needs the most
+// care, because nodes, enqueues and moves of jobs can all be using the queue at that moment.
+
 // QueueNames returns the names of all queues, in alphabetical order.
 func (c *Client) QueueNames(ctx context.Context) ([]string, error) {
 	return c.store.QueueNames(ctx)
@@ -100,8 +104,8 @@ func (c *Client) RemoveQueue(ctx context.Context, queue string) error {
 	return store.Wrap("remove queue", queue, "", err)
 }
 
-// requireUnserved returns an error if a live node serves or declares the queue: the node would
-// register it again at its next reconciliation.
+// requireUnserved returns ErrWrongState if a live node serves the queue or declares its limits. Removing such a
+// queue would be useless, because the node would register the queue again.
 func (c *Client) requireUnserved(ctx context.Context, queue string) error {
 	nodes, err := store.RepeatRead(ctx, c.store, func() ([]nodestore.NodeInfo, error) { return nodestore.Of(c).Nodes(ctx) })
 	var names []string

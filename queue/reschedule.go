@@ -11,6 +11,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 )
 
+// A job's due time can be changed after its enqueue, for example to send a reminder a day later, or to run a
+// delayed job at once. Users reschedule one job by its id. Kelpie's own commands also reschedule all jobs that
+// match a filter, and reach rescheduleAll through Client.EditAll.
+
 // Reschedule changes when a waiting or delayed job is due, and returns the new due time. The job becomes due at
 // the time at. If at is zero, the job becomes due after delay, by Redis's clock. An empty queue name stands for
 // DefaultQueue.
@@ -29,7 +33,9 @@ func (c *Client) Reschedule(ctx context.Context, queue, id string, delay time.Du
 	return c.jobs.Reschedule(ctx, cmp.Or(queue, DefaultQueue), id, bulkstore.DueTime{Delay: delay, At: at})
 }
 
-// rescheduleAll gives the jobs that match a filter a new due time, in steps like CancelAll. They keep their order.
+// rescheduleAll gives the jobs that match a filter a new due time, in steps like CancelAll. The jobs keep their
+// order. If due.Over is set, rescheduleAll first counts the jobs, so that it can spread their due times evenly over
+// that duration.
 func (c *Client) rescheduleAll(ctx context.Context, queue string, s State, f Filter, due bulkstore.DueTime) iter.Seq2[Progress, error] {
 	return func(yield func(Progress, error) bool) {
 		var jobs int64

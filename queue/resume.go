@@ -8,6 +8,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 )
 
+// A long job should not start from the beginning after each failure or deployment. So a handler can save values
+// with its job, and a later attempt resumes from these values. A handler can also wait for a signal from another
+// program, such as an approval. This file contains Once and Client.Signal. The handler's methods Save, Load and
+// WaitFor are in jobmethods.go.
+
 // ErrMove tells a long job to yield: to end its run early and resume from its saved values, on any worker. Save
 // returns it after storing the value, and Once returns it before calling its function. Return the error from
 // the handler. The job then continues in a new attempt, and the early end does not count against MaxAttempts.

@@ -13,6 +13,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 )
 
+// This file defines a schedule as users write it, for example "enqueue the job backup at 01:00 every day, Berlin
+// time". It validates a schedule, and converts it to and from the form that Redis stores, without any I/O.
+// schedules.go stores and changes schedules, and schedulestate.go reports their state. The sweeper, which is the
+// elected leader of the nodes, enqueues their jobs.
+
 // Schedule describes a periodic job. It enqueues a job at each time that a cron expression matches. These times
 // are called ticks. Each tick enqueues one job, however many nodes are running. The handler finds the time of
 // its tick in Job.DueAt.
@@ -129,8 +134,7 @@ func (s Schedule) Check() error {
 	return err
 }
 
-// definition checks the schedule and returns the form that Redis stores. It is for Kelpie's own
-// packages and may change with any release.
+// definition validates the schedule, and returns it in the form that Redis stores.
 func (s Schedule) definition() (schedulestore.ScheduleDefinition, error) {
 	if err := jobdata.CheckName("schedule", s.Name); err != nil {
 		return schedulestore.ScheduleDefinition{}, err
@@ -169,7 +173,7 @@ func (s *Schedule) prepare() error {
 	return s.Job.prepare(MaxSchedulePayload)
 }
 
-// scheduleOf is the inverse of Definition.
+// scheduleOf turns a stored definition back into a Schedule. It is the inverse of Schedule.definition.
 func scheduleOf(d schedulestore.ScheduleDefinition) Schedule {
 	h := d.JobHeader()
 	return Schedule{

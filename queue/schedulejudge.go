@@ -188,7 +188,7 @@ func (s *ScheduleInfo) judgeGaps(r schedulestore.ScheduleRecord, spans []schedul
 	}
 }
 
-// notedGap is a gap with the time at which it last grew.
+// notedGap is a gap together with the time at which it last grew by a tick.
 type notedGap struct {
 	ScheduleGap
 	noted time.Time

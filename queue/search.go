@@ -11,7 +11,14 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// maxSearchPause bounds the pause between two steps of a search, since the time of a step includes the network.
+// An operator looks for the job whose payload contains the order number 4711. Redis keeps no index of payloads or
+// metadata, so a script must read every job, and Redis serves nobody else while a script runs. A search therefore
+// works in short steps with pauses between them. It is one stage of a listing (see jobs.go): it takes pages of ids,
+// and passes on the ids of the jobs that match.
+
+// maxSearchPause limits the pause between two steps of a search. A pause is as long as the step before it. But the
+// measured time includes the network, so without a limit a distant client would pause far longer than Redis has
+// worked.
 const maxSearchPause = 5 * time.Millisecond
 
 // Search lists the jobs of a queue that are in one state and match a filter. It ignores Filter.IDs and
@@ -25,7 +32,8 @@ func (c *Client) Search(ctx context.Context, queue string, s State, f Filter) it
 	return c.list(ctx, queue, s, &f, f.fitsSearched)
 }
 
-// searches reports whether the filter looks at the data of jobs.
+// searches reports whether the filter has a condition on the payload or the metadata, which needs a search in
+// Redis.
 func (f *Filter) searches() bool { return f.Payload != "" || !f.Meta.IsZero() }
 
 func (f *Filter) checkSearch() error {
@@ -43,12 +51,12 @@ func (f *Filter) pageSize() int {
 	return page
 }
 
-// hasPairs reports whether m has each pair of want.
+// hasPairs reports whether m contains every pair of want.
 func hasPairs(m, want Meta) bool { return want.IsZero() || jobdata.MergeMeta(m, want) == m }
 
-// search passes on only the jobs of pages whose payload and metadata match the filter. It yields after each
-// step, even without a hit, so that the caller can stop. The constant page limits the number of hits in each
-// page that it yields.
+// search drops from pages the jobs whose payload or metadata does not match the filter. It yields after each step,
+// even if the step has found nothing, so that the caller can stop. Each page that it yields contains at most 100
+// jobs.
 func (c *Client) search(ctx context.Context, queue string, f *Filter, pages iter.Seq2[idPage, error]) iter.Seq2[idPage, error] {
 	if !f.searches() {
 		return pages
@@ -88,7 +96,8 @@ func (c *Client) search(ctx context.Context, queue string, f *Filter, pages iter
 	}
 }
 
-// yieldHits yields the result of one step.
+// yieldHits yields the jobs that one step has found, in pages of at most 100 jobs. read contains the jobs that the
+// step has read, and hits the indices of the jobs that match. It returns false if the iteration must stop.
 func yieldHits(read []match, hits []int, yield func(idPage, error) bool) bool {
 	var p idPage
 	for _, i := range hits {

@@ -8,8 +8,13 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/sender"
 )
 
-// Limits of the jobs that EnqueueAll has read but not yet reported. They hold two batches,
-// so that one is prepared while the other is in flight.
+// A program may want to enqueue more jobs than fit into its memory, such as one job for each row of a huge table.
+// EnqueueAll takes the jobs from an iterator, and hands each job to package sender at once, without waiting for the
+// reply. It keeps a list of the jobs in flight, and yields their results in order. When that list is full, it stops
+// reading the source until the oldest result has arrived.
+
+// These constants limit the jobs that EnqueueAll has read but not yet reported. They leave room for two batches, so
+// that the next batch is prepared while the first batch is in flight.
 const (
 	streamItems = 2 * sender.MaxJobs
 	streamBytes = 4 * store.MaxBatchBytes
@@ -76,10 +81,10 @@ type stream struct {
 	c        *Client
 	ctx      context.Context
 	yield    func(int, Result) bool
-	out      []streamed
-	bytes    int // of payload in out
-	reported int
-	stops    store.Stops
+	out      []streamed  // the jobs without a reported result, the oldest first
+	bytes    int         // the total size of the payloads in out
+	reported int         // how many results were yielded
+	stops    store.Stops // the strict groups in which a job has failed
 }
 
 // streamed is one job of a stream. If it could not be sent, err says why.
@@ -110,8 +115,9 @@ func (s *stream) add(r Request, err error) {
 	s.out = append(s.out, one)
 }
 
-// report yields the results that have arrived, oldest first. It also waits for further results while the jobs
-// in flight reach the limit items or exceed the limit bytes. It returns false if the caller has left its loop.
+// report yields the results that have arrived, oldest first. It also waits for further results for as long as out
+// contains at least items jobs, or more than bytes bytes of payload. So report(0, 0) waits for all results. It
+// returns false if the caller has left its loop.
 func (s *stream) report(items, bytes int) bool {
 	for len(s.out) > 0 {
 		mustWait := len(s.out) >= items || s.bytes > bytes
@@ -133,6 +139,7 @@ func (s *stream) report(items, bytes int) bool {
 // known reports whether the result has arrived.
 func (one streamed) known() bool { return one.err != nil || one.sent.IsDone() }
 
+// result waits for the result of a job, and returns it.
 func (s *stream) result(one streamed) Result {
 	result := Result{ID: one.id, Err: one.err}
 	if one.err == nil {

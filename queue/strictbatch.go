@@ -11,6 +11,7 @@ import (
 // store.Stops. So each job is handed to the sender by itself, and the sender refuses the later jobs of the
 // group once it knows that an earlier job has failed.
 
+// inBatch describes the job with the index at in its batch, in the form that store.Stops needs.
 func (o *JobOptions) inBatch(at int) store.BatchJob {
 	return store.BatchJob{At: at, Queue: o.Queue, Group: o.Group, Order: o.Order}
 }

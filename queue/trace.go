@@ -11,8 +11,9 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/sender"
 )
 
-// Suppose that a web request enqueues a job while it is traced. The enqueue gets a span of its own, and the job's
-// header names that span, so that the attempts of the job can refer to it later.
+// A job runs later, and in another process, than the web request that enqueued it. A trace in OpenTelemetry should
+// still connect the two. So each enqueue gets a span of its own, and the job's header stores the identity of that
+// span. The spans of the job's attempts can then refer to it.
 
 // startSpan starts the tracing span of a prepared request, and returns the function that ends it. Without a tracer
 // provider it starts no span and returns nil, and the job stores the span that ctx contains, if any.

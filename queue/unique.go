@@ -8,6 +8,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
+// A unique key keeps a program from enqueuing the same work twice. For example, ten changes to a product should
+// rebuild its search index only once, so all ten jobs get the product's id as their key. This file defines what can
+// happen to the later jobs, and validates the options. Redis compares the keys when it stores a job.
+
 // Duplicate says what happens when a job is enqueued while another job has the same JobOptions.Unique key. Set
 // it in JobOptions.OnDuplicate.
 type Duplicate string

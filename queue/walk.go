@@ -12,9 +12,17 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 )
 
-// predates reports whether a job was there when the snapshot b was taken. A bulk operation must skip jobs that
-// arrived later. Often the range of scores that was read already guarantees this. In the other cases predates
-// compares the job's times with the time of the snapshot.
+// Counts and bulk operations must find the jobs that match a filter, while nodes keep changing the queue. This file
+// offers two ways, which both yield the ids a page at a time. A walk reads one state after the other, each in its
+// order, but can miss a job that changes its state meanwhile. A scan has no order, but finds every job that stays
+// unfinished.
+//
+// Both skip the jobs that have arrived after a snapshot, which marks the position of the queue at the start of the
+// operation. Otherwise RetryAll, for example, would never finish with a job that keeps failing.
+
+// predates reports whether a job was already there when the snapshot b was taken. Often the listing has read only
+// the scores from before the snapshot, which proves this. In the other cases predates compares the job's times with
+// the time of the snapshot.
 func predates(m *match, b store.Snapshot) bool {
 	r, end := &m.record, time.UnixMilli(b.Millis)
 	switch r.State {
@@ -31,19 +39,19 @@ func predates(m *match, b store.Snapshot) bool {
 	return true
 }
 
-// filtered is the result of filtering one page: the number of jobs read, the ids that match,
-// and the requested ids that were not found.
+// filtered is the result of filtering one page. looked counts the jobs that were examined, and fit lists the ids of
+// the jobs that match. failed lists the ids from Filter.IDs that were not found in the requested states.
 type filtered struct {
 	looked int64
 	fit    []string
 	failed []Result
 
-	state   State             // of the jobs in fit
+	state   State             // the state of all jobs in fit
 	started map[string]bool   // the jobs in fit whose attempt began after the snapshot, if the jobs were read
-	strict  map[string]string // the groups of the strict jobs among fit, if the jobs were read
+	strict  map[string]string // by id: the group of each job in fit that must be set aside
 }
 
-// startOf returns the snapshot of the scope, or takes one.
+// startOf returns the snapshot that the scope contains, or else takes a new snapshot of the queue.
 func (c *Client) startOf(ctx context.Context, queue string, s bulkstore.Scope) (*store.Snapshot, error) {
 	if s.Start != nil {
 		return s.Start, nil
@@ -76,8 +84,9 @@ func (c *Client) walk(ctx context.Context, queue string, s State, f Filter) iter
 	}
 }
 
-// scan is walk for unfinished jobs. It yields them in no particular order, but misses no job that changes
-// between waiting, delayed and active.
+// scan yields the unfinished jobs that are in the given states and match a filter, a page at a time. Unlike walk,
+// it yields them in no particular order, but misses no job that changes between waiting, delayed and active.
+// f.scope.Start must be set.
 func (c *Client) scan(ctx context.Context, queue string, states []State, f Filter) iter.Seq2[filtered, error] {
 	start := *f.scope.Start
 	start.ByTime = true
@@ -110,8 +119,8 @@ func (c *Client) unfinishedPages(ctx context.Context, queue string, states []Sta
 	}
 }
 
-// yieldByState splits p into pages of one state and at most size jobs. It also yields an empty p, so
-// that the caller can stop.
+// yieldByState splits p into pages whose jobs all have the same state, with at most size jobs in each page. It also
+// yields p if p is empty, so that the caller gets a chance to stop. It returns false if the iteration must stop.
 func yieldByState(p idPage, states []State, size int, yield func(idPage, error) bool) bool {
 	if len(p.ids) == 0 {
 		return yield(p, nil)
@@ -131,12 +140,13 @@ func yieldByState(p idPage, states []State, size int, yield func(idPage, error) 
 	return true
 }
 
-// seenIDs contains a hash of the id of each job that a scan has found.
+// seenIDs is a set of job ids, with which a listing or an operation recognizes a job that it meets twice. It stores
+// only a 64-bit hash of each id, to save memory.
 type seenIDs map[uint64]struct{}
 
 var seenSeed = maphash.MakeSeed()
 
-// add reports whether the id is new.
+// add adds an id to the set, and reports whether the id is new.
 func (s seenIDs) add(id string) bool {
 	before := len(s)
 	s[maphash.String(seenSeed, id)] = struct{}{}
@@ -148,7 +158,8 @@ func (s seenIDs) has(id string) bool {
 	return found
 }
 
-// filterPages applies the search and filterPage to each page.
+// filterPages turns pages of ids into pages of matching jobs. It applies the search of payloads and metadata, and
+// then filterPage.
 func (c *Client) filterPages(ctx context.Context, queue string, s State, f Filter, start store.Snapshot, pages iter.Seq2[idPage, error]) iter.Seq2[filtered, error] {
 	return func(yield func(filtered, error) bool) {
 		for p, err := range c.search(ctx, queue, &f, pages) {
@@ -169,7 +180,8 @@ func (c *Client) filterPage(ctx context.Context, queue string, s State, f Filter
 	list := p.ids
 	inLane := len(list) > 0 && list[0].score >= store.LanesStart
 	setsAside := b.Grouped && f.scope.Strict != nil
-	// Read the jobs only if their ids and scores are not enough. In the other states, predates needs their times.
+	// Read the records only if the ids and scores are not enough to decide. For delayed, completed and cancelled
+	// jobs they are never enough, because predates needs the times of these jobs.
 	scoreShowsAge := s == Waiting || s == Dead || s == Active
 	if f.reads() || inLane || setsAside || b.ByTime || !scoreShowsAge {
 		var err error
@@ -193,7 +205,7 @@ func (c *Client) filterPage(ctx context.Context, queue string, s State, f Filter
 	return out, nil
 }
 
-// named yields pages for the ids that the caller has listed. It skips repeated ids.
+// named yields the jobs that Filter.IDs names, as pages of ids. It skips repeated ids.
 func (c *Client) named(ctx context.Context, queue string, states []State, ids []string) iter.Seq2[idPage, error] {
 	return func(yield func(idPage, error) bool) {
 		seen := make(map[string]bool, len(ids))
@@ -217,7 +229,8 @@ func (c *Client) named(ctx context.Context, queue string, states []State, ids []
 	}
 }
 
-// locate splits ids into those in one of the states and the others, each with the reason.
+// locate looks up the state of each id. It returns the jobs that are in one of the states in p.ids, and the other
+// ids in p.failed, with ErrNoJob or ErrWrongState.
 func (c *Client) locate(ctx context.Context, queue string, states []State, ids []string) (p idPage, err error) {
 	all, err := c.store.Places(ctx, queue, ids)
 	if err != nil {

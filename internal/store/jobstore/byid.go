@@ -22,7 +22,7 @@ import (
 // their commands, so pass about 100 ids at most, and no id twice.
 func (c *Client) ChangeJobs(ctx context.Context, queue string, ids []string, change bulkstore.Change) []bulkstore.Changed {
 	results := c.changeHere(ctx, queue, ids, change)
-	// once Redis has failed, the other jobs are not searched for, because each search would wait as long
+	// Once Redis has failed, the other jobs are not searched for, because each search would wait as long.
 	var outage error
 	for i, id := range ids {
 		r := &results[i]

@@ -17,8 +17,8 @@ import (
 // callers that wait for their jobs share one blocking read on one connection.
 
 const (
-	// how often a wait reads its job in case a notification was lost, and how often Ends renews its request for
-	// notifications
+	// pollEnds is how often a wait reads its job, in case a notification was lost. It is also how often Ends renews
+	// its request for notifications.
 	pollEnds = 5 * time.Second
 	// readEndsFor limits how long one read of the streams blocks. The limit is short because the read cannot be
 	// interrupted: closing the client must wait for the read, and so must the first listener of another queue.

@@ -30,7 +30,7 @@ type Job struct {
 
 	// The job's values in the hashes tries, results, progress and lines. Package jobdata parses them.
 	History, Result, Progress, Lines string
-	// the saved values and signals; set only for an unfinished or dead job
+	// Saved contains the saved values and signals. It is set only for an unfinished or dead job.
 	Saved jobdata.Saved
 }
 

@@ -53,7 +53,8 @@ func (c *Client) waitHere(ctx context.Context, queue, id string) (*Job, error) {
 	if err == nil && !isFinal(r.Place.State) {
 		r, err = c.waitForEnd(ctx, l, r.Header.Await)
 	}
-	// only the id is left, as it also is after an older release has removed the job
+	// If only the id is left, the job cannot be reported as completed: a job that an older program has removed
+	// looks the same.
 	if err == nil && r.Place.State == jobdata.Completed && keepsOnlyID(&r.Header) {
 		return nil, store.Wrap("wait", queue, id, ErrNowhere)
 	}
@@ -77,7 +78,7 @@ func (c *Client) waitForEnd(ctx context.Context, l *listener, announced bool) (*
 		if err != nil && ctx.Err() == nil && !store.IsOutage(err) {
 			return nil, store.Wrap("wait", l.queue, l.id, err)
 		}
-		// the failed read may have followed the job's only notification, so poll more often
+		// After a failed read, poll more often, because the job's only notification may already have come.
 		announced = announced && err == nil
 	}
 }

@@ -62,19 +62,20 @@ type logForm struct {
 }
 
 // logForms contains the line format of each kind of move, by the move's name. A line with any other name cannot be
-// parsed, so a new move in a script needs an entry here.
+// parsed, so a new move in a script needs an entry here. A settle is the accepted result of an attempt, and a
+// reclaim takes a job back from a dead session.
 var logForms = map[string]logForm{
-	"store":      {fields: "id to due max"},                                              // a new job; due is set if a time was given
-	"exists":     {fields: "id"},                                                         // an enqueue was refused since its id is taken
-	"full":       {fields: "id"},                                                         // an enqueue was refused since the queue is at its capacity
-	"key":        {fields: "id key until verb"},                                          // the job takes a unique key; verb W: until its first attempt
-	"duplicate":  {fields: "id key"},                                                     // an enqueue was refused since this job has the key
-	"replace":    {fields: "id from to due max"},                                         // a unique job got new content
-	"release":    {fields: "id key"},                                                     // the result of the job deleted its key
-	"tick":       {fields: "id key due"},                                                 // a schedule fired; id is "-" if it stored no job
-	"join":       {fields: "id"},                                                         // a session's first fetch from this queue
-	"settle":     {"id to fence session verb spent due until shown", jobdata.Active, ""}, // the result of an attempt was accepted
-	"stale":      {fields: "id fence session verb"},                                      // a result was refused
+	"store":      {fields: "id to due max"},      // a new job; due is set if a time was given
+	"exists":     {fields: "id"},                 // an enqueue was refused since its id is taken
+	"full":       {fields: "id"},                 // an enqueue was refused since the queue is at its capacity
+	"key":        {fields: "id key until verb"},  // the job takes a unique key; verb W: until its first attempt
+	"duplicate":  {fields: "id key"},             // an enqueue was refused since this job has the key
+	"replace":    {fields: "id from to due max"}, // a unique job got new content
+	"release":    {fields: "id key"},             // the result of the job deleted its key
+	"tick":       {fields: "id key due"},         // a schedule fired; id is "-" if it stored no job
+	"join":       {fields: "id"},                 // a session's first fetch from this queue
+	"settle":     {"id to fence session verb spent due until shown", jobdata.Active, ""},
+	"stale":      {fields: "id fence session verb"}, // a result was refused
 	"promote":    {"id due", jobdata.Delayed, jobdata.Waiting},
 	"claim":      {"id fence session spent", jobdata.Waiting, jobdata.Active},
 	"spentout":   {"id spent", jobdata.Waiting, jobdata.Dead},  // found at a claim: no attempt is left

@@ -75,7 +75,7 @@ func (c Changer) Retire(ctx context.Context, queue string) error {
 		return err
 	}
 	if retired {
-		// an error is ignored, because these keys also expire
+		// An error is ignored, because these keys also expire.
 		c.Redis.Unlink(ctx, c.Keys.List(queue, []string{"rates", "worked", "kindruns", "kinderrors"})...)
 		// Stop the sweeper from reading the ends of this queue's jobs for flows. If a running flow creates the
 		// queue again, the flow's scans find those ends.
