@@ -46,6 +46,8 @@ func (controls) Definition(s Schedule) (schedulestore.ScheduleDefinition, error)
 	return s.definition()
 }
 
+func (controls) Watch(s *ScheduleInfo) *schedulestore.Watch { return &s.watch }
+
 func (controls) SetKeyed(r *Request, k *jobdata.Keyed)       { r.keyed = k }
 func (controls) SetCopied(r *Request, copied jobdata.Copied) { r.copied = copied }
 func (controls) IgnoreCapacity(r *Request)                   { r.exempt = true }

@@ -94,8 +94,6 @@ var (
 	ErrCluster = jobdata.ErrCluster
 )
 
-var ()
-
 // The reasons why a handler's context ends. Call context.Cause(ctx) in the handler to get the reason.
 var (
 	// ErrShutdown means that the node is stopping. The job goes back to its queue, or is dead if its MaxAttempts

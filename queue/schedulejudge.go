@@ -53,8 +53,8 @@ func (s *ScheduleInfo) judgeFailure(r schedulestore.ScheduleRecord, f schedulest
 		failed = f.Failed
 	}
 	s.Failed, s.FailedError = failed.ScheduleRun, failed.Error
-	s.Watch.Failed = failed
-	s.Watch.HasCompleted = slices.ContainsFunc(s.Runs, func(run ScheduleRun) bool { return run.State == Completed && run.Tick.Equal(failed.Tick) })
+	s.watch.Failed = failed
+	s.watch.HasCompleted = slices.ContainsFunc(s.Runs, func(run ScheduleRun) bool { return run.State == Completed && run.Tick.Equal(failed.Tick) })
 }
 
 // failedRun returns the newest ended run if it is dead, or if it is the third cancelled run in a row. Otherwise
@@ -70,16 +70,16 @@ func failedRun(runs []schedulestore.ListedRun) schedulestore.ListedRun {
 	return schedulestore.ListedRun{}
 }
 
-// watch sets the fields that only a schedule with Expect has: whether it is late, and since when its newest
+// checkExpect sets the fields that only a schedule with Expect has: whether it is late, and since when its newest
 // run has been waiting. r.From is when the schedule was last paused, resumed or given
 // other times. Lateness counts from the first tick after that, or after the last success if that is later.
-func (s *ScheduleInfo) watch(r schedulestore.ScheduleRecord, f schedulestore.Fired, e *cron.Expression, now time.Time) {
-	s.Watch.FiresAfter = time.UnixMilli(r.From)
-	s.Watch.Settled = time.UnixMilli(max(f.Success.UnixMilli(), r.From))
-	s.Watch.IsUnrecorded = f.IsUnrecorded
+func (s *ScheduleInfo) checkExpect(r schedulestore.ScheduleRecord, f schedulestore.Fired, e *cron.Expression, now time.Time) {
+	s.watch.FiresAfter = time.UnixMilli(r.From)
+	s.watch.Settled = time.UnixMilli(max(f.Success.UnixMilli(), r.From))
+	s.watch.IsUnrecorded = f.IsUnrecorded
 	s.judgeLateness(f, e, now)
 	if s.Expect != ExpectOff && !s.Paused {
-		s.Watch.WaitingSince = waitingSince(f.Runs)
+		s.watch.WaitingSince = waitingSince(f.Runs)
 	}
 }
 
@@ -94,7 +94,7 @@ var lateCauses = map[State]string{
 // That run matters even if it is older than the last success, because later successes must not hide a run that
 // hangs.
 func (s *ScheduleInfo) judgeLateness(f schedulestore.Fired, e *cron.Expression, now time.Time) {
-	judged := lateness.Schedule{Expect: s.Expect, IsPaused: s.Paused, LastTick: time.UnixMilli(f.Last), Tick: e.Next(s.Watch.Settled)}
+	judged := lateness.Schedule{Expect: s.Expect, IsPaused: s.Paused, LastTick: time.UnixMilli(f.Last), Tick: e.Next(s.watch.Settled)}
 	// For each cause, the run to show to the operator: the newest ended run, or the oldest unfinished run.
 	runWithCause := map[string]schedulestore.ListedRun{}
 	isBeforeSuccess := false     // the loop has reached the last success, so the remaining runs are older
@@ -122,7 +122,7 @@ func (s *ScheduleInfo) judgeLateness(f schedulestore.Fired, e *cron.Expression, 
 	}
 	if since, cause := judged.Judge(now); cause != "" {
 		s.LateSince, s.LateCause = since.In(e.Zone()), cause
-		s.Watch.LateRun = runWithCause[cause]
+		s.watch.LateRun = runWithCause[cause]
 	}
 }
 
@@ -182,9 +182,9 @@ func (s *ScheduleInfo) judgeGaps(r schedulestore.ScheduleRecord, spans []schedul
 		each = append(each, gap.ScheduleGap)
 	}
 	if isLine := cronqueue.Is(s.Job.Queue); needsNoLength || all.length(e) > lateness.Tolerance(s.Expect, isLine) {
-		s.Watch.Missed, s.Watch.MissedAt, s.Watch.Reported = all.ScheduleGap, all.noted, each
+		s.watch.Missed, s.watch.MissedAt, s.watch.Reported = all.ScheduleGap, all.noted, each
 	} else if isLine {
-		s.Watch.Short = each
+		s.watch.Short = each
 	}
 }
 

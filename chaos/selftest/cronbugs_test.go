@@ -12,7 +12,7 @@ func cronBugs() []Bug {
 	}, {
 		Name: "cron-gap-unreported", Says: "ticks without a run make no problem",
 		Scenario: cronScenario, Invariants: crontabs,
-		Edits: []Edit{{"internal/ops/overview/lines.go", "case info.Watch.Missed.Ticks > 0 && !scheduler.IsAway(", "case info.Watch.Missed.Ticks < 0 && !scheduler.IsAway("}},
+		Edits: []Edit{{"internal/ops/overview/lines.go", "case queuecontrol.Private.Watch(info).Missed.Ticks > 0 && !scheduler.IsAway(", "case queuecontrol.Private.Watch(info).Missed.Ticks < 0 && !scheduler.IsAway("}},
 	}, {
 		Name: "cron-all-clear-too-soon", Says: "the all-clear comes after a minute without a new message, and waits for no success",
 		Scenario: cronScenario, Invariants: crontabs,

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/queue"
@@ -85,10 +86,10 @@ func (f frame) missedCard(card problemCard) problemCard {
 // there are none, or if the caller cannot run them now.
 func (f frame) MissedButton(name string) *cardButton {
 	s := f.Snapshot.Schedule(name)
-	if s == nil || s.Watch.Missed.Ticks == 0 || !f.Operate || scheduler.CheckCatchUp(s, f.Snapshot.Served.Live) != nil {
+	if s == nil || queuecontrol.Private.Watch(s).Missed.Ticks == 0 || !f.Operate || scheduler.CheckCatchUp(s, f.Snapshot.Served.Live) != nil {
 		return nil
 	}
-	return &cardButton{Label: "Run " + plural(s.Watch.Missed.Ticks, "missed tick"), Address: missedURL(name, s.Watch.Missed), Main: true, Posts: true}
+	return &cardButton{Label: "Run " + plural(queuecontrol.Private.Watch(s).Missed.Ticks, "missed tick"), Address: missedURL(name, queuecontrol.Private.Watch(s).Missed), Main: true, Posts: true}
 }
 
 // repairButton returns the action that ends a problem, if there is one and the caller has its roles.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/basics/access"
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
@@ -125,7 +126,7 @@ func runSchedule(r *request, s queue.ScheduleInfo) error {
 		if at := slices.IndexFunc(s.Runs, func(run queue.ScheduleRun) bool { return run.Tick.Equal(tick) }); at >= 0 && s.Runs[at].State != queue.Dead {
 			q.Text += " The newest run of this tick is " + runOutcome(s.Runs[at]) + "."
 		}
-	} else if s.Watch.Missed.Ticks > 0 {
+	} else if queuecontrol.Private.Watch(&s).Missed.Ticks > 0 {
 		q.Text += " The job is due now, so it makes up for no missed tick."
 	}
 	if !admin.IsNowOrListed(s, tick) {

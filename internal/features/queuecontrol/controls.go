@@ -48,6 +48,8 @@ type Calls interface {
 	RunSchedule(ctx context.Context, c *queue.Client, name string, tick time.Time, k *jobdata.Keyed) (id string, _ error)
 	// Definition validates a schedule, and returns it in the form that Redis stores.
 	Definition(s queue.Schedule) (schedulestore.ScheduleDefinition, error)
+	// Watch returns the details from which the problems of a schedule are reported, such as its missed ticks.
+	Watch(s *queue.ScheduleInfo) *schedulestore.Watch
 
 	// SetKeyed makes a job take its id from an idempotency key. nil removes the key.
 	SetKeyed(r *queue.Request, k *jobdata.Keyed)

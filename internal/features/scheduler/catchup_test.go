@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -111,9 +112,9 @@ func TestARunByHandClearsNoMissedTick(t *testing.T) {
 		testkit.Must(n.client.RunSchedule(t.Context(), "backup"))
 		n.complete(8 * hour)
 		n.at(20 * hour)
-		n.want("reported ticks", n.listed().Watch.Missed.Ticks, 1)
+		n.want("reported ticks", queuecontrol.Private.Watch(new(n.listed())).Missed.Ticks, 1)
 		n.complete(day + hour)
-		n.want("reported ticks after the next tick has run", n.listed().Watch.Missed.Ticks, 0)
+		n.want("reported ticks after the next tick has run", queuecontrol.Private.Watch(new(n.listed())).Missed.Ticks, 0)
 	}
 }
 

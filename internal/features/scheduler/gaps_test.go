@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
@@ -44,13 +45,13 @@ func TestAGapStaysForAsLongAsTheRunsAroundIt(t *testing.T) {
 		n := newNight(t, func(s *queue.Schedule) { s.Cron, s.Expect = "@hourly", expect })
 		n.complete(hour)
 		n.complete(5.5 * hour)
-		n.want("reported ticks", n.listed().Watch.Missed.Ticks, 3)
+		n.want("reported ticks", queuecontrol.Private.Watch(new(n.listed())).Missed.Ticks, 3)
 		for tick := 6.0; tick <= 23; tick++ {
 			n.complete(tick * hour)
 		}
 		n.want("gaps while the run before is listed", n.gaps(), "[120-240]")
 		n.want("gaps in a list of schedules", len(n.listed().Gaps), 1)
-		n.want("reported ticks on the next day", n.listed().Watch.Missed.Ticks, 0)
+		n.want("reported ticks on the next day", queuecontrol.Private.Watch(new(n.listed())).Missed.Ticks, 0)
 		n.complete(24 * hour)
 		n.want("gaps afterwards", n.gaps(), "[]")
 	}
@@ -80,7 +81,7 @@ func TestWhichGapsAreReportedWithoutExpect(t *testing.T) {
 				n.at(minute)
 			}
 			n.want("gaps", n.gaps(), tt.gaps)
-			n.want("reported ticks", n.listed().Watch.Missed.Ticks, tt.ticks)
+			n.want("reported ticks", queuecontrol.Private.Watch(new(n.listed())).Missed.Ticks, tt.ticks)
 		})
 	}
 }
@@ -98,23 +99,23 @@ func TestAPauseMakesNoGapAndErasesNone(t *testing.T) {
 	n.complete(7.5 * hour)
 	pause(7.6*hour, 7.7*hour)
 	n.want("gaps", n.gaps(), "[300-360]")
-	n.want("reported ticks", n.listed().Watch.Missed.Ticks, 0)
+	n.want("reported ticks", queuecontrol.Private.Watch(new(n.listed())).Missed.Ticks, 0)
 }
 
 func TestTheAdviceForAGapEndsItsProblem(t *testing.T) {
 	for _, expect := range []time.Duration{0, queue.ExpectAuto} {
 		n := newNight(t, func(s *queue.Schedule) { s.Cron, s.Expect = "@hourly", expect })
 		n.complete(4.5 * hour)
-		n.want("advice", Missed("backup", n.listed().Watch.Missed).Advice,
+		n.want("advice", Missed("backup", queuecontrol.Private.Watch(new(n.listed())).Missed).Advice,
 			"to run them in order: kelpie schedules run backup --tick 2026-03-01T13:00:00Z --missed")
 		n.must(n.repeat(hour))
 		n.complete(4.6 * hour)
-		n.want("reported ticks after a repeat", n.listed().Watch.Missed.Ticks, 2)
+		n.want("reported ticks after a repeat", queuecontrol.Private.Watch(new(n.listed())).Missed.Ticks, 2)
 		testkit.Must(n.client.RunSchedule(t.Context(), "backup"))
 		n.complete(4.7 * hour)
-		n.want("reported ticks after a run by hand", n.listed().Watch.Missed.Ticks, 2)
+		n.want("reported ticks after a run by hand", queuecontrol.Private.Watch(new(n.listed())).Missed.Ticks, 2)
 		n.wantRuns(2, 0)
-		n.want("reported ticks after the advice", n.listed().Watch.Missed.Ticks, 0)
+		n.want("reported ticks after the advice", queuecontrol.Private.Watch(new(n.listed())).Missed.Ticks, 0)
 	}
 }
 
@@ -157,7 +158,7 @@ func TestAScheduleGoesOnAfterAWrongClockAndRepeatsNoTick(t *testing.T) {
 		n.want("jobs", len(n.running), 1)
 		n.end(minute, nil)
 	}
-	n.want("reported ticks", n.listed().Watch.Missed.Ticks, 0)
+	n.want("reported ticks", queuecontrol.Private.Watch(new(n.listed())).Missed.Ticks, 0)
 	n.start(27)
 	n.end(27, errors.New("failed"))
 	n.wantAt(27, "It was due at 2026-03-01 12:27 UTC")

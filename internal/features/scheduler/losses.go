@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/internal/rules/lateness"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -33,14 +34,14 @@ func HasAgent(s *queue.ScheduleInfo, live []nodestore.NodeInfo) bool {
 // a waiting run, while the host does not ask for its jobs. The gap of such an entry is not known yet, because
 // the host may be cut off and running the entry by itself.
 func IsAway(s *queue.ScheduleInfo, live []nodestore.NodeInfo) bool {
-	owesRun := s.LateCause != "" || !s.Watch.WaitingSince.IsZero()
+	owesRun := s.LateCause != "" || !queuecontrol.Private.Watch(s).WaitingSince.IsZero()
 	return owesRun && !s.Paused && cronqueue.Host(s.Job.Queue) != "" && !HasAgent(s, live)
 }
 
 // IsUnserved reports whether the host of a crontab entry has been away for longer than a reboot takes: the
 // entry is late already, or its run has waited for more than five minutes.
 func IsUnserved(s *queue.ScheduleInfo, live []nodestore.NodeInfo, now time.Time) bool {
-	hasWaitedTooLong := s.LateCause != "" || now.Sub(s.Watch.WaitingSince) > lateness.Unserved
+	hasWaitedTooLong := s.LateCause != "" || now.Sub(queuecontrol.Private.Watch(s).WaitingSince) > lateness.Unserved
 	return IsAway(s, live) && hasWaitedTooLong
 }
 
@@ -68,7 +69,7 @@ func (c *Checker) Losses(all []queue.ScheduleInfo, found []Problem) (schedules i
 	c.gapSeen = map[string]time.Time{}
 	for i := range all {
 		s, hasMissed := &all[i], false
-		if s.Watch.Missed.Ticks > 0 && !IsAway(s, c.nodes) {
+		if queuecontrol.Private.Watch(s).Missed.Ticks > 0 && !IsAway(s, c.nodes) {
 			seen, wasSeen := before[s.Name]
 			if !wasSeen {
 				seen = now
@@ -77,7 +78,7 @@ func (c *Checker) Losses(all []queue.ScheduleInfo, found []Problem) (schedules i
 			hasMissed = cronqueue.Host(s.Job.Queue) == "" || now.Sub(seen) >= lateness.ForReports
 		}
 		if hasMissed {
-			missedAt = slices.MaxFunc([]time.Time{missedAt, s.Watch.MissedAt, c.gapSeen[s.Name]}, time.Time.Compare)
+			missedAt = slices.MaxFunc([]time.Time{missedAt, queuecontrol.Private.Watch(s).MissedAt, c.gapSeen[s.Name]}, time.Time.Compare)
 		}
 		hasLoss := hasMissed || IsUnserved(s, c.nodes, now)
 		if hasLoss && Of(found, *s).Title == "" {
@@ -95,7 +96,7 @@ func RecordRuns(ctx context.Context, s *store.Store, all []queue.ScheduleInfo) (
 	byQueue := map[string][]string{}
 	for _, info := range all {
 		isFrequent := len(info.Upcoming) >= 2 && info.Upcoming[1].Sub(info.Upcoming[0]) <= time.Minute
-		if info.Watch.IsUnrecorded && !isFrequent {
+		if queuecontrol.Private.Watch(&info).IsUnrecorded && !isFrequent {
 			byQueue[info.Job.Queue] = append(byQueue[info.Job.Queue], info.Name)
 		}
 	}

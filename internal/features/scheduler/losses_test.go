@@ -174,8 +174,8 @@ func TestTicksWithoutARunMakeAGap(t *testing.T) {
 		n.start(outage + 5)
 		n.end(outage+6, nil)
 		s := n.info("backup")
-		if len(s.Gaps) != 1 || s.Gaps[0].Ticks != int(outage/10)-1 || (s.Watch.Missed.Ticks > 0) != isMissed {
-			t.Fatalf("after %v minutes: the gaps are %v, and %v is reported", outage, s.Gaps, s.Watch.Missed)
+		if len(s.Gaps) != 1 || s.Gaps[0].Ticks != int(outage/10)-1 || (queuecontrol.Private.Watch(&s).Missed.Ticks > 0) != isMissed {
+			t.Fatalf("after %v minutes: the gaps are %v, and %v is reported", outage, s.Gaps, queuecontrol.Private.Watch(&s).Missed)
 		}
 		n.must(n.repeat(10))
 		n.want("the gap after a repeat begins at", n.info("backup").Gaps[0].First, noon.Add(20*time.Minute))
@@ -185,7 +185,7 @@ func TestTicksWithoutARunMakeAGap(t *testing.T) {
 func TestTheMetricsWaitForTheReportOfAHost(t *testing.T) {
 	var s queue.ScheduleInfo
 	s.Name, s.Job.Kind, s.Job.Queue = "a.db1", "a", "kelpie.cron.db1"
-	s.Watch.Missed.Ticks, s.Watch.MissedAt, s.Watch.WaitingSince = 4, noon, noon
+	queuecontrol.Private.Watch(&s).Missed.Ticks, queuecontrol.Private.Watch(&s).MissedAt, queuecontrol.Private.Watch(&s).WaitingSince = 4, noon, noon
 	var c Checker
 	for _, tt := range []struct {
 		after           time.Duration

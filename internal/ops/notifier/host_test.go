@@ -202,7 +202,7 @@ func (h *host) report() {
 	for _, r := range h.runs {
 		isListed := slices.ContainsFunc(info.Runs, func(l queue.ScheduleRun) bool { return l.Tick.Equal(at(r.tick)) })
 		isStillActive := r.settledBy != nil && slices.ContainsFunc(info.Runs, func(l queue.ScheduleRun) bool { return l.JobID == r.settledBy.ID && l.State == queue.Active })
-		isUnknown := r.settledBy == nil || (!isListed && at(r.tick).After(info.Watch.Settled))
+		isUnknown := r.settledBy == nil || (!isListed && at(r.tick).After(queuecontrol.Private.Watch(&info).Settled))
 		needsOwnJob := r == newest || r == failure || r.end > h.now || r.wasGivenUp
 		switch {
 		case len(r.claims) > 0:

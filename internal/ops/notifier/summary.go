@@ -9,6 +9,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/rules/lateness"
@@ -48,10 +49,10 @@ func (h *history) summarize(old summary, s *overview.Snapshot, namespace string)
 	}
 	maps.DeleteFunc(next.Lost, func(name string, row lostRow) bool {
 		info := s.Schedule(name)
-		return row.Ticks == 0 && (info == nil || len(info.Watch.Short) == 0)
+		return row.Ticks == 0 && (info == nil || len(queuecontrol.Private.Watch(info).Short) == 0)
 	})
 	for i := range s.Schedules {
-		if info := &s.Schedules[i]; len(info.Watch.Short) > 0 && !scheduler.IsAway(info, s.Served.Live) {
+		if info := &s.Schedules[i]; len(queuecontrol.Private.Watch(info).Short) > 0 && !scheduler.IsAway(info, s.Served.Live) {
 			h.countGaps(&next, info, s)
 		}
 	}
@@ -74,7 +75,7 @@ func (h *history) summarize(old summary, s *overview.Snapshot, namespace string)
 // countGaps adds the gaps of a schedule that are new. As for the problem "missed", a gap counts only after two minutes,
 // because its host may still report that it has run these ticks by itself.
 func (h *history) countGaps(to *summary, info *queue.ScheduleInfo, s *overview.Snapshot) {
-	for _, gap := range info.Watch.Short {
+	for _, gap := range queuecontrol.Private.Watch(info).Short {
 		row := to.Lost[info.Name]
 		if !gap.Last.After(row.Last) {
 			continue

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/internal/rules/lateness"
@@ -15,8 +16,8 @@ import (
 // missedBy returns the share of one schedule in the problem "missed". late is the lateness of that
 // schedule, or zero.
 func (s *Snapshot) missedBy(info *queue.ScheduleInfo, late Problem, silences map[string]store.Silence) sickLine {
-	missed, name := scheduler.Missed(info.Name, info.Watch.Missed), info.Job.Queue
-	p := Problem{Rule: RuleMissed, Key: string(RuleMissed), Queue: name, Action: ActionSchedule, Schedule: info.Name, owedTick: missed.Tick, gaps: info.Watch.Reported}
+	missed, name := scheduler.Missed(info.Name, queuecontrol.Private.Watch(info).Missed), info.Job.Queue
+	p := Problem{Rule: RuleMissed, Key: string(RuleMissed), Queue: name, Action: ActionSchedule, Schedule: info.Name, owedTick: missed.Tick, gaps: queuecontrol.Private.Watch(info).Reported}
 	p.Title, p.Detail = missed.Title, strings.TrimSpace(late.Title+" "+late.Detail)
 	p.Advice = missed.Advice
 	if info.LateCause != lateness.GivenUp { // another cause of the lateness must go first, such as a run that hangs

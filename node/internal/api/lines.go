@@ -173,13 +173,13 @@ func takeHostReport(c *call, s queue.ScheduleInfo) error {
 	// If the sweeper has not reached these ticks, it may still add them to the gap. So refuse the report, and
 	// the agent sends it again. There is nothing to wait for if the schedule is paused, or if all ticks lie
 	// before its last resume or change of times. A later success does not help: the sweeper notes a gap anyway.
-	mayStillFire := !s.Paused && slices.ContainsFunc(in.Handled, func(span cronqueue.Span) bool { return span.Last.After(s.Watch.FiresAfter) })
+	mayStillFire := !s.Paused && slices.ContainsFunc(in.Handled, func(span cronqueue.Span) bool { return span.Last.After(queuecontrol.Private.Watch(&s).FiresAfter) })
 	if !isComplete && mayStillFire {
 		return wrongState.errorf("the sweeper has not come to the last of these ticks yet")
 	}
 	// A run up to Settled no longer affects whether the schedule is late, so the host need not report it again.
 	isKnown := func(tick time.Time) bool {
-		return !tick.After(s.Watch.Settled) || slices.ContainsFunc(s.Runs, func(r queue.ScheduleRun) bool { return r.Tick.Equal(tick) })
+		return !tick.After(queuecontrol.Private.Watch(&s).Settled) || slices.ContainsFunc(s.Runs, func(r queue.ScheduleRun) bool { return r.Tick.Equal(tick) })
 	}
 	answer := reportAnswer{Lacking: slices.DeleteFunc(in.Runs, isKnown)}
 	for _, run := range s.Runs {
