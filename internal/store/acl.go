@@ -14,9 +14,14 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
 )
 
-// right is a harmless probe for a command that nodes and administrators need. It uses a key of
-// the wrong type, so that the command fails, or a missing key, so that it does nothing. Redis
-// checks permissions before either.
+// An operator can restrict the Redis user of Kelpie with an ACL. If that user lacks a command, a script stops
+// halfway, and Redis does not undo the writes that the script has already made. So a node that starts, and "kelpie
+// doctor", try each command that Kelpie needs in a harmless form. The error names the missing permissions as an ACL
+// SETUSER command that the operator can copy.
+
+// right is a harmless call (a probe) that shows whether the Redis user may run a command that nodes and
+// administrators need. The probe uses a key of the wrong type, so that the command fails, or a missing key, so that
+// the command does nothing. Redis checks the permissions before it looks at the key.
 //
 // A probe has the form of the real calls, because a managed service may refuse one form and allow another. For
 // example, ElastiCache Serverless refuses a script without a key.
@@ -28,8 +33,8 @@ type right struct {
 type probeKey int
 
 const (
-	stringKey  probeKey = iota // the key format, which holds a string
-	missingKey                 // never exists
+	stringKey  probeKey = iota // stands for the shared key "format", which contains a string
+	missingKey                 // stands for a key that never exists
 )
 
 var rights = []right{
@@ -105,9 +110,9 @@ func Probes(prefix string) [][]any {
 // work without it.
 const OptionalCommand = "memory|usage"
 
-// feature is something that a node can work without.
+// feature is something that a node can work without, together with the commands that it needs.
 type feature struct {
-	needs  string // follows "rights, which"
+	needs  string // what the commands are needed for; in the error it follows the words "rights, which"
 	rights []right
 }
 
@@ -160,11 +165,12 @@ func (c *Store) checkFeatures(ctx context.Context, features ...feature) error {
 		jobdata.ErrRefused, strings.Join(slices.Compact(needs), ", and which "), c.user(), strings.Join(lacks, " ")))
 }
 
-// CheckRights checks in one round trip that the Redis user may run every command that nodes
-// and administrators need, and may write the keys of the namespace. A missing permission could
-// otherwise stop a script halfway. Its only write creates the key "format" if that is missing.
-// ErrRefused lists the missing permissions in ACL SETUSER syntax. ErrBusy: try again later.
-// It also finds two servers on which no permission helps: see ErrScriptTime and ErrShards.
+// CheckRights checks in one round trip that the Redis user may run every command that nodes and administrators
+// need, and may write the keys of the namespace. Its only write creates the key "format" if that key is missing.
+//
+// If permissions are missing, it returns an ErrRefused that lists them in ACL SETUSER syntax. After ErrBusy, the
+// caller should try again later. CheckRights also recognizes two sorts of servers on which no permission helps: see
+// ErrScriptTime and ErrShards.
 func (c *Store) CheckRights(ctx context.Context) error {
 	if c.Cluster != nil { // each server has its own users, and checks rights before it redirects
 		return c.checkMasters(ctx, (*Store).CheckRights)
@@ -216,15 +222,17 @@ func (c *Store) CheckRights(ctx context.Context) error {
 	return Wrap("check rights", "", "", explainScripts(plain.Err(), clock.Err()))
 }
 
-// explainScripts explains the errors of two scripts that differ only in that the second reads the clock. It blames
-// TIME only if the first script has run.
+// explainScripts returns the error to report after two test scripts, which differ only in that the second one reads
+// the clock. It returns ErrScriptTime only if the first script has succeeded, because otherwise the command TIME is
+// not the cause.
 func explainScripts(plain, clock error) error {
 	err := cmp.Or(plain, clock)
 	kind, _ := Explain(err)
 	switch {
 	case !isAnswer(err):
 		return err
-	case kind == jobdata.ErrCluster, redis.HasErrorPrefix(err, "ASK "): // the master that has the key judges the scripts
+	// another master stores the key, and the scripts are checked there
+	case kind == jobdata.ErrCluster, redis.HasErrorPrefix(err, "ASK "):
 		return nil
 	case plain != nil, kind != nil && kind != jobdata.ErrRefused:
 		return err
@@ -258,6 +266,7 @@ func (c *Store) user() string {
 	return "default"
 }
 
+// isAnswer reports whether err is a reply of Redis, as opposed to a failure of the network or of the client.
 func isAnswer(err error) bool { return errors.As(err, new(redis.Error)) }
 
 // lacksCommand recognizes a forbidden command in errors of Redis 6.2 to 8 and Valkey.

@@ -11,6 +11,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
+// When a queue is paused or a thousand jobs are gone, operators want to know who did that, and when. The audit log
+// records such actions in two shared lists, each of which keeps its newest 1,000 entries: "acts" for the actions of
+// people, and "routine" for the actions of programs. The name of the acting user travels in the context (see
+// WithActor), so the functions in between need no argument for it.
+
 // AuditEntry is an entry of the audit log.
 type AuditEntry struct {
 	At     time.Time `json:"at"`   // by Redis's clock; Record sets it
@@ -18,13 +23,14 @@ type AuditEntry struct {
 	What   string    `json:"what"` // one of the constants below
 	Queue  string    `json:"queue,omitempty"`
 	Target string    `json:"target,omitempty"` // a job id, flow, group, node, schedule or rule
-	Count  int       `json:"count,omitempty"`  // jobs that it changed
+	Count  int       `json:"count,omitempty"`  // how many jobs the action has changed
 	Detail string    `json:"detail,omitempty"` // such as the filter or the new limit; never a payload
-	Kind   string    `json:"kind,omitempty"`   // of the one job or the schedule (format 1.8)
-	Job    string    `json:"job,omitempty"`    // the one job that it changed or started (format 1.8)
+	Kind   string    `json:"kind,omitempty"`   // the kind of the single job, or of the schedule's jobs (format 1.8)
+	// the id of the job, if the action has changed or started only one (format 1.8)
+	Job string `json:"job,omitempty"`
 
-	// IsRoutine puts the entry into the list routine (format 1.8). So the calls of programs cannot push
-	// the actions of people out of the list acts.
+	// IsRoutine puts the entry into the list "routine" (format 1.8), so that the frequent calls of programs cannot
+	// push the actions of people out of the list "acts".
 	IsRoutine bool `json:"-"`
 }
 
@@ -78,7 +84,9 @@ const (
 // which kind they have there.
 var destination = regexp.MustCompile(`(?:new kind [^ ,]+, )?(new priority \d, )?new queue ([^ ,]+)`)
 
-// VisibleEntries returns the entries of the queues that a reader may use, without the names and kinds of other queues.
+// VisibleEntries filters the audit log for a reader who may use only some queues. It keeps the entries of those
+// queues. If such an entry says that jobs went to another queue, it hides the name of that queue and the jobs' kind
+// there.
 func VisibleEntries(all []AuditEntry, mayUse func(queue string) bool) (visible []AuditEntry) {
 	for _, a := range all {
 		if a.Queue == "" || !mayUse(a.Queue) {
@@ -97,7 +105,8 @@ func VisibleEntries(all []AuditEntry, mayUse func(queue string) bool) (visible [
 
 type actorKey struct{}
 
-// WithActor names who acts. Record uses the name, and Pause stores it for QueueInfo.PausedBy.
+// WithActor returns a context that names the user who acts. Record writes the name into the audit log, and a pause
+// of a queue stores it for QueueInfo.PausedBy.
 func WithActor(ctx context.Context, who string) context.Context {
 	return context.WithValue(ctx, actorKey{}, who)
 }
@@ -108,8 +117,9 @@ func Actor(ctx context.Context) string {
 	return jobdata.Shorten(who, 1000) // a user's name has up to 800 bytes, and its token follows
 }
 
-// Record adds an action that has happened to the audit log, also if ctx has ended. Who
-// defaults to Actor(ctx). An error must not fail the action.
+// Record adds an action to the audit log. a.Who defaults to Actor(ctx). The action has already happened, so Record
+// writes the entry even if ctx has ended, and the caller must not report the action as failed if Record returns an
+// error.
 func (c *Store) Record(ctx context.Context, a AuditEntry) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), recordTimeout)
 	defer cancel()
@@ -143,7 +153,8 @@ func (c *Store) AuditLog(ctx context.Context, n int) ([]AuditEntry, error) {
 	return all, Wrap("read the audit log", "", "", err)
 }
 
-// PushJSON adds v to the head of a shared list of limited length.
+// PushJSON adds v, as JSON, to the front of a shared list, and cuts the list to its newest most entries. It works
+// on a full Redis.
 func (c *Store) PushJSON(ctx context.Context, list string, v any, most int64) error {
 	text, err := json.Marshal(v)
 	if err != nil {
@@ -155,7 +166,7 @@ func (c *Store) PushJSON(ctx context.Context, list string, v any, most int64) er
 	})
 }
 
-// DecodeEach skips values that it cannot read.
+// DecodeEach decodes each text of a list as JSON. It skips the texts that it cannot decode.
 func DecodeEach[T any](list []string) []T {
 	out := make([]T, 0, len(list))
 	for _, text := range list {
@@ -167,7 +178,8 @@ func DecodeEach[T any](list []string) []T {
 	return out
 }
 
-// ParsePause reads the field paused of meta: "<ms> <who>", or "1" from an older release.
+// ParsePause returns when and by whom a queue was paused. value is the field "paused" of the queue's hash meta:
+// "<ms> <who>", or only "1" if an older release has paused the queue.
 func ParsePause(value string) (at time.Time, who string) {
 	if ms, who, ok := strings.Cut(value, " "); ok {
 		return time.UnixMilli(jobdata.ParseInt(ms)).UTC(), who

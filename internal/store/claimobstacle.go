@@ -8,20 +8,24 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
-// Obstacle describes waiting jobs that stopped a claim. The caller had a free worker, but could not take
-// their kind, and the claim could not skip them to reach later jobs. note_obstacle in
-// lua/exchange/bookmarks.lua stores the last obstacle of a queue.
+// A queue can contain kinds that a node or worker cannot run. A claim normally skips these jobs to reach later
+// ones. Sometimes it cannot, for example because such a job is the first of an ordered group. Jobs then wait
+// although a worker is free, and an operator would not see why. So the script notes the obstacle in the queue's
+// hash meta, and the overview and the check for stuck jobs read it from there.
+
+// Obstacle describes waiting jobs that stopped a claim: the caller had a free worker, but could neither run their
+// kind nor skip them. note_obstacle in lua/exchange/bookmarks.lua stores the last obstacle of a queue.
 type Obstacle struct {
-	Kind  string // of a job that the caller could not take
-	Group string // whose order holds later jobs back; "" if the claim has given up for another cause
+	Kind  string // the kind of a job that the caller could not run
+	Group string // the ordered group whose later jobs are held back; "" if the claim gave up for another cause
 	cause string
 }
 
 // obstacleKept is how long an obstacle counts after a claim has met it.
 const obstacleKept = 30 * time.Second
 
-// ObstacleOf returns the last obstacle of a queue, if a claim met it within obstacleKept. now is by
-// Redis's clock.
+// ObstacleOf returns the last obstacle of a queue, if a claim has met it within the last 30 seconds (obstacleKept).
+// now must be a time of Redis's clock.
 func ObstacleOf(q QueueInfo, now time.Time) (o Obstacle, found bool) {
 	parts := strings.Fields(q.obstacle)
 	if len(parts) < 3 || now.Sub(time.UnixMilli(jobdata.ParseInt(parts[0]))) > obstacleKept {

@@ -8,10 +8,17 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
-// Culprit returns the job that killed a session. held lists the session's jobs by queue; call
-// it before reclaiming any of them. The culprit has seen at least two more crashes than every
-// other job. For a job that ran alone, two crashes including this one are enough. The result
-// is zero if no job stands out or the records cannot be read.
+// When a node crashes, the sweeper recovers all jobs that the node was running. One of them may have caused the
+// crash, and the others should not lose attempts because of that job. Each job's history counts the crashes that
+// the job was present at, so a job with clearly more crashes than the others is probably the cause.
+
+// Culprit returns the job that has probably crashed the node of a dead session. held lists the session's jobs by
+// queue. Call Culprit before any of these jobs is recovered, because the recovery changes their histories.
+//
+// For example, a node dies with three jobs, which have been through 2, 0 and 0 earlier crashes. The first job is
+// the culprit. With 2, 1 and 0 there is no culprit, because a culprit must have been through at least two more
+// crashes than every other job. A job that ran alone is the culprit if it has been through one earlier crash. The
+// result is zero if no job stands out, or if the histories cannot be read.
 func (c *Store) Culprit(ctx context.Context, held map[string][]string) (culprit jobdata.JobRef) {
 	pipe := c.Pipeline()
 	records := map[string]*redis.SliceCmd{}
@@ -21,7 +28,7 @@ func (c *Store) Culprit(ctx context.Context, held map[string][]string) (culprit 
 		}
 	}
 	SendPipeline(ctx, pipe)
-	most, next := -1, -1 // deaths before this one
+	most, next := -1, -1 // the highest and the second highest number of earlier crashes
 	for q, cmd := range records {
 		all, err := cmd.Result()
 		if err != nil {

@@ -13,26 +13,32 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
-// Marker is a rising number that a node keeps on a master, to notice a loss of data. The node
-// sends the last value that Redis has confirmed. A higher value in Redis means that a reply was
-// lost. A lower one, or none, means that Redis has lost writes. Redis then leaves the marker as it
-// is until the node starts again from 0, so a lost reply cannot hide the loss.
+// Redis can lose writes that it has already acknowledged, for example when it restarts from an old snapshot, or
+// when a replica that lags behind becomes the master. Jobs may then be missing or run again, and Redis reports no
+// error. To notice this, each node keeps raising a number in Redis, its marker. A node that finds a lower marker
+// than it has written records a Loss, which operators see as a problem until they silence it.
+
+// Marker is a rising number that a node keeps on a master, to notice a loss of data. With each call, the node sends
+// the last value that Redis has confirmed. If Redis has a higher value, only a reply was lost. If Redis has a lower
+// value, or none, it has lost writes. Redis then stops raising the marker until the node starts again from 0, so
+// the node learns of the loss even if this reply is lost too.
 //
-// The value is the master's time in ms, unless that would not rise. The difference between two
+// The value is the master's time in ms, unless that time would not raise the marker. So the difference between two
 // values says how far the data went back.
 type Marker struct {
 	Owner     string // names the process; "" for no marker
-	Confirmed int64  // 0 at first
+	Confirmed int64  // the last value that Redis has confirmed; 0 at first
 }
 
-// MarkerReply is what Redis has for a Marker.
+// MarkerReply is the answer of Redis to a Marker.
 type MarkerReply struct {
-	Value int64 // 0: none
+	Value int64 // the value that is stored now; 0 if there is none
 	Lost  bool  // Redis has lost the confirmed value
 }
 
-// MarkerTags returns a hash tag for each master of a cluster, except the one that gets the
-// heartbeats. A marker moves with the slot of its tag.
+// MarkerTags returns one hash tag for each master of a cluster, so that a node can keep a marker there. It leaves
+// out the master of the shared keys, whose marker the heartbeats raise. If the hash slot of a tag moves to another
+// master, the marker moves with it.
 func (c *Store) MarkerTags(ctx context.Context) ([]string, error) {
 	tags, err := c.oneQueuePerMaster(ctx)
 	return slices.DeleteFunc(tags, func(tag string) bool { return c.MasterOf(tag) == c.MasterOf(jobdata.SharedName) }), err
@@ -59,7 +65,7 @@ const LossRule = "data-loss"
 // Loss is a loss of data that a node has noticed. Redis keeps the last 100.
 type Loss struct {
 	At       time.Time     // when it was recorded, by Redis's clock
-	Master   string        // "" without a cluster
+	Master   string        // the address of the master that lost data; "" without a cluster
 	Back     time.Duration // about how far the data went back; 0 if the marker was gone
 	Silenced bool
 
@@ -97,8 +103,9 @@ func ParseLosses(members []redis.Z) (all []Loss) {
 	return all
 }
 
-// silenceLosses is Silence for a key of losses. It affects only those that are recorded now, so
-// that a later loss shows. A loss does not return when its silence is over.
+// silenceLosses does the work of Silence for the key of one loss, or for the key LossRule, which stands for all
+// losses. It affects only the losses that are recorded by now, so that a later loss shows as a new problem. Unlike
+// other problems, a loss stays hidden when its silence is over.
 func (c *Store) silenceLosses(ctx context.Context, key string, d time.Duration) error {
 	all, err := c.Losses(ctx)
 	if err != nil {

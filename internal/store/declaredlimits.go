@@ -13,7 +13,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
-// See package limits for how nodes declare limits.
+// A limit of a queue can come from two sides. An app declares it in its code or configuration, and an operator can
+// override it by hand. Suppose that the app declares a rate of 50/s, and an operator lowers it to 10/s during an
+// incident. The next deploy must not undo her change. So Redis stores the declared value beside the value in
+// effect, and a new declaration changes the value in effect only if that is not overridden. Package limits decides
+// what the nodes declare.
 
 // DeclaredLimit is a setting of a queue that an app declares, together with the value that is in effect. The two
 // values differ if an operator has overridden the setting. If the app removes its declaration and the override
@@ -64,11 +68,11 @@ func (c *Store) Declare(ctx context.Context, queue string, all []Declaration) (b
 	return r.Str(2) == "O", Wrap("declare limits", queue, "", err)
 }
 
-// Declarations are the declared fields of a queue, by the name of their setting.
+// Declarations contains the declared values of one queue, as they are stored: see Setting.DeclaredField.
 type Declarations struct {
 	Queue   string
-	Fields  map[string]string
-	Removed bool // the queue was removed, and has had no job since
+	Fields  map[string]string // by the name of the setting
+	Removed bool              // the queue was removed, and has had no job since
 }
 
 // Declarations reads the declared fields of some queues. It leaves out a queue that it cannot read, and
@@ -106,8 +110,8 @@ func (c *Store) Declarations(ctx context.Context, queues []string) (all []Declar
 // Node. The other fields mean the same as in AuditEntry.
 type DeclaredChange struct{ Node, What, Queue, Target, Detail string }
 
-// RecordDeclared adds changes to the audit log. Beyond the first 20 it only counts them, so that a
-// large file cannot flush the log.
+// RecordDeclared adds changes to the audit log. It writes at most 20 entries, and the last of them says how many
+// changes were left out, so that a large configuration file cannot push all other entries out of the log.
 func (c *Store) RecordDeclared(ctx context.Context, changes []DeclaredChange) error {
 	const most = 20
 	for i, d := range changes[:min(len(changes), most)] {

@@ -7,12 +7,16 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
-// DevRetentionField is a field of the shared meta and of a queue's meta. Only "kelpie dev" sets it. It
-// works like the default retention of a queue that has none. It is no setting, so it neither
-// overrides a declared limit nor appears as one.
+// A completed job is normally deleted at once, unless it or its queue has a retention. A developer who tries a job
+// under "kelpie dev" wants to look at the job afterwards, without configuring anything. So that command stores a
+// retention for the whole namespace, which applies to each queue that has no default retention.
+
+// DevRetentionField is the field that contains this retention, both in the shared hash meta and in the hash meta of
+// each queue. It is not one of the queue's Settings, so it neither overrides a declared limit nor appears as a
+// limit.
 //
-// A job gets its retention when it is enqueued. So a producer copies the field to a queue before
-// its first job there: see AdmitQueue.
+// A job gets its retention when it is enqueued, from the keys of its own queue. So a producer copies the shared
+// field to a queue before it enqueues its first job there: see AdmitQueue.
 const DevRetentionField = "dev_retention"
 
 // SetDevRetention makes all queues keep their finished jobs for d, including queues that are created later.
@@ -31,8 +35,8 @@ func (c *Store) SetDevRetention(ctx context.Context, d time.Duration) error {
 	return err
 }
 
-// copyDevRetention sets the field in a queue. It also sets the field log, by which an enqueue
-// knows that it must read a retention: see MODE_RETENTION in lua/prelude.lua.
+// copyDevRetention sets DevRetentionField in a queue. It also sets the field "log", whose value tells an enqueue
+// that it must read a retention: see MODE_RETENTION in lua/prelude.lua.
 func (c *Store) copyDevRetention(ctx context.Context, queue string, ms int64) error {
 	meta := c.Keys.Of(queue, "meta")
 	old, err := c.Redis.HMGet(ctx, meta, DevRetentionField, "log").Result()

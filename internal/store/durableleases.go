@@ -12,14 +12,20 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
-// LeaseTerms make the lease of a pull worker durable: it outlives the session that claimed the job. They hold
-// all that another node needs to watch the lease. The hash "progress" stores them after the worker's name.
+// A pull worker gets its job from a node, and that node watches the worker's heartbeats. If the node crashes or
+// restarts, the worker may still be running the job, and it would be a waste to start the job again. So Redis
+// stores the terms of the worker's lease with the job: how long the worker may be silent, and when the attempt
+// times out. Another node can then take over the watch. Such a lease is called durable.
+
+// LeaseTerms contain all that another node needs to watch a durable lease after the session that claimed the job
+// has ended. The hash "progress" stores them after the worker's name.
 type LeaseTerms struct {
-	Silence  time.Duration // after which the worker counts as crashed
+	Silence  time.Duration // the worker counts as crashed if it sends no heartbeat for this long
 	Deadline time.Time     // the timeout of the attempt, by Redis's clock
 }
 
-// ClaimTerms make a Fetch store LeaseTerms for the jobs that it claims, so no separate Report is needed.
+// ClaimTerms make a fetch (jobrun.Session.Fetch) store LeaseTerms for the jobs that it claims. That saves the
+// separate Report that would otherwise store them.
 type ClaimTerms struct {
 	Lessees []Lessee      // at most MaxLessees
 	Order   []int         // for each of the first claims, the index of its lessee; further claims get no terms
@@ -36,7 +42,8 @@ type Lessee struct {
 // idle. The exchange script identifies each lessee by a letter.
 const MaxLessees = 26
 
-// Encode returns the end of the mode in lua/exchange/start.lua. t may be nil.
+// Encode returns the terms as the exchange script reads them, at the end of its argument mode: see
+// lua/exchange/start.lua. It returns "" if t is nil.
 func (t *ClaimTerms) Encode() string {
 	if t == nil {
 		return ""
@@ -55,7 +62,8 @@ func (l Lessee) encode() string {
 	return fmt.Sprintf(";%s;%d", url.QueryEscape(l.Worker), jobdata.Millis(l.Silence))
 }
 
-// holder encodes the worker and the terms of a report, or returns "".
+// holder encodes the worker and the lease terms of a report for report.lua. It returns "" if the report names no
+// worker.
 func (r Report) holder() string {
 	switch {
 	case r.Terms != nil:
@@ -66,7 +74,7 @@ func (r Report) holder() string {
 	return ""
 }
 
-// parseTerms returns the terms in a value of progress, or nil.
+// parseTerms returns the lease terms in a value of the hash "progress", or nil if the value contains none.
 func parseTerms(value string) *LeaseTerms {
 	words := strings.SplitN(value, " ", 4)
 	if len(words) < 3 {

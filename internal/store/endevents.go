@@ -12,15 +12,19 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
-// End is the event that a job has reached a final state. Redis stores it as an entry of the queue's stream "ends":
-// see announce in lua/transitions.lua.
+// A caller that waits for a job, and the sweeper when it advances a flow, should learn at once that a job has
+// ended, without asking about each job again and again. So the scripts announce ends in the queue's stream "ends",
+// on which a reader can block. A queue announces the end of every job only while somebody listens: see Listen.
+
+// End is the event that a job has reached a final state.
 type End struct {
 	Queue, ID string        // the job's queue and id
 	State     jobdata.State // the final state: completed, dead or cancelled
 	At        time.Time     // when the job ended, by Redis's clock
 }
 
-// Removed is the value of End.State if an operator has removed a job that a caller waits for.
+// Removed is the value of End.State if an operator has removed a job that a caller waits for. Like all ends, it is
+// written by the function announce in lua/transitions.lua.
 const Removed jobdata.State = "removed"
 
 // EndsFrom returns the stream position from which ReadEnds reads the jobs that ended at t or later.
@@ -28,8 +32,9 @@ func EndsFrom(t time.Time) string {
 	return fmt.Sprintf("%d-%d", max(t.UnixMilli()-1, 0), int64(math.MaxInt64))
 }
 
-// ReadEnds returns the ends after a position in each queue, and advances the positions. If there
-// are none, it holds a connection and waits for them.
+// ReadEnds returns the new ends of several queues. positions contains the stream position of each queue, and
+// ReadEnds advances these positions past the ends that it returns. If there are no new ends, it waits for up to
+// wait, and occupies a connection meanwhile.
 func (c *Store) ReadEnds(ctx context.Context, positions map[string]string, wait time.Duration) ([]End, error) {
 	var keys, after []string
 	queues := map[string]string{}
@@ -54,8 +59,9 @@ func (c *Store) ReadEnds(ctx context.Context, positions map[string]string, wait 
 	return ends, nil
 }
 
-// readStreams is XREAD. A cluster cannot wait for several slots, so there it polls, and fails only
-// if no stream can be read.
+// readStreams reads several streams with XREAD. A Redis Cluster cannot block on keys in several hash slots. So
+// there readStreams reads each stream without blocking, and pauses briefly if all are empty. It then returns an
+// error only if none of the streams could be read.
 func (c *Store) readStreams(ctx context.Context, keys, after []string, wait time.Duration) (streams []redis.XStream, err error) {
 	if c.Cluster == nil || len(keys) == 1 {
 		return c.Redis.XRead(ctx, &redis.XReadArgs{Streams: append(keys, after...), Count: 1000, Block: wait}).Result()

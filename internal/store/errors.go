@@ -16,6 +16,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
+// When a call to Redis fails, the caller has two questions. What is wrong: is Redis full, read-only, busy or
+// unreachable? And may the command have taken effect? For example, after a refused connection the job is certainly
+// not stored, but after a timeout it may be. Explain answers both questions for the errors of go-redis and of the
+// network, and Wrap turns such an error into one of the errors in package jobdata, for which callers can test.
+
 // AdviceShards says what to do about ErrShards.
 const AdviceShards = "use a redis+cluster:// address; if a managed service refuses that, choose its OSS cluster policy or a database without clustering"
 
@@ -53,15 +58,14 @@ func (e *HandshakeError) Error() string {
 func (e *HandshakeError) Unwrap() error        { return e.Err }
 func (e *HandshakeError) Is(target error) bool { return target == jobdata.ErrNoTLS && !e.HadTLS }
 
-// FencedError is returned to a sweeper whose epoch is older than the latest one of the
-// queue.
+// FencedError tells a sweeper that another sweeper was elected after it: the queue has seen the higher epoch Seen.
 type FencedError struct{ Seen int64 }
 
 func (e *FencedError) Error() string { return fmt.Sprintf("fenced: epoch %d was seen here", e.Seen) }
 
-// faults maps parts of Redis error replies to errors; the first match wins. After such a reply
-// nothing was written, since every script checks first. Only a missing permission can stop a
-// script halfway. The match is not by prefix, since miniredis puts the word mid-text.
+// faults maps parts of Redis's error replies to Kelpie's errors. The first match wins. After such a reply nothing
+// was written, because every script makes its checks before its first write. The exception is a missing permission,
+// which can stop a script halfway. A word may stand anywhere in the reply, because miniredis does not put it first.
 var faults = []struct {
 	word string
 	kind error
@@ -80,7 +84,9 @@ var faults = []struct {
 // The texts for an ACL violation inside a script: up to Redis 7.0, and in later versions.
 const inScript, inScriptNow = "The user executing the script", "ACL failure in script"
 
-// Explain classifies an error. definite reports that Redis certainly did nothing.
+// Explain classifies the error of a call to Redis. kind is the matching error of package jobdata, such as ErrFull
+// or ErrUnreachable, or nil if none matches. definite is true if the outcome is known, and false if the command may
+// or may not have taken effect.
 func Explain(err error) (kind error, definite bool) {
 	var ended *EndedError
 	var op *net.OpError
@@ -120,8 +126,8 @@ func ConnectionLost(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, netio.ErrReset) || errors.Is(err, netio.ErrBroken)
 }
 
-// decided reports whether err is one of this package's errors with a known outcome: the reply
-// was understood, or nothing was sent.
+// decided reports whether err is one of Kelpie's own errors that imply a known outcome: either the reply was
+// understood, or nothing was sent.
 func decided(err error) bool {
 	for _, own := range []error{jobdata.ErrBadInput, jobdata.ErrExists, jobdata.ErrReserved, jobdata.ErrDuplicate, jobdata.ErrQueueFull, jobdata.ErrUnconfirmed, jobdata.ErrNoJob, jobdata.ErrNoQueue, jobdata.ErrWrongState, jobdata.ErrLockLost,
 		jobdata.ErrFormat, jobdata.ErrClosed, jobdata.ErrGone, jobdata.ErrStale, jobdata.ErrOvertaken, jobdata.ErrFull, jobdata.ErrReadOnly, jobdata.ErrCluster, jobdata.ErrRefused, jobdata.ErrDead, jobdata.ErrCancelled} {
@@ -138,8 +144,9 @@ type notSentError struct{ text string }
 func (e *notSentError) Error() string { return jobdata.ErrUnreachable.Error() + ": " + e.text }
 func (*notSentError) Unwrap() error   { return jobdata.ErrUnreachable }
 
-// NotSent turns the error of a preliminary check into an error of the command, which was
-// therefore never sent.
+// NotSent converts the error of a call that had to succeed before a command, such as a check of the format, into an
+// error of that command. Even if the outcome of the earlier call is unknown, the result says that the command
+// itself has certainly had no effect, because it was never sent.
 func NotSent(err error) error {
 	if op, ok := errors.AsType[*jobdata.OpError](err); ok {
 		err = op.Err
@@ -147,17 +154,17 @@ func NotSent(err error) error {
 	if _, definite := Explain(err); definite {
 		return err
 	}
-	if errors.Is(err, context.Canceled) { // Redis may be well
+	if errors.Is(err, context.Canceled) { // the caller gave up, so do not report Redis as unreachable
 		return &EndedError{Why: context.Canceled}
 	}
 	return &notSentError{strings.TrimPrefix(err.Error(), jobdata.ErrUnreachable.Error()+": ")}
 }
 
-// EndedError means that the caller's context ended before its command was done. Why may wrap a
-// network or Redis error, but that belongs to another call.
+// EndedError means that the caller's context ended before its command was done. Why may wrap an error of the
+// network or of Redis, but such an error comes from another call, and says nothing about this command.
 type EndedError struct {
 	Why  error
-	Sent bool
+	Sent bool // the command was already sent, so it may have taken effect
 }
 
 func (e *EndedError) Error() string { return e.Why.Error() }
@@ -177,9 +184,9 @@ func EndOf(ctx context.Context) error {
 	return fmt.Errorf("%w: %w", err, cause)
 }
 
-// UnconfirmedError says that fewer replicas than wanted have stored a batch.
+// UnconfirmedError says that a batch of jobs is stored, but on fewer replicas than the caller has asked for.
 type UnconfirmedError struct {
-	Have int
+	Have int   // how many replicas have the batch
 	Why  error // why the replicas could not be counted. It is not wrapped, since the batch is stored
 }
 
@@ -197,8 +204,9 @@ func IsUnknown(err error) bool {
 	return !definite || errors.Is(err, jobdata.ErrUnknown)
 }
 
-// PipelineError returns the first real error of a pipeline. The error of Exec may be
-// redis.Nil, which would hide later ones.
+// PipelineError takes the results of a pipeline's Exec, and returns the first error other than redis.Nil. The error
+// of Exec alone is not enough, because a harmless redis.Nil ("no such key") would hide the errors of later
+// commands.
 func PipelineError(cmds []redis.Cmder, err error) error {
 	for _, c := range cmds {
 		if e := c.Err(); e != nil && !IsNil(e) {
@@ -211,8 +219,8 @@ func PipelineError(cmds []redis.Cmder, err error) error {
 	return err
 }
 
-// SendPipeline executes a pipeline and leaves the errors in its commands. go-redis alone does
-// not set them when the connection is refused.
+// SendPipeline executes a pipeline, so that the caller can check the error of each command by itself. If the
+// connection is refused, go-redis sets no error in the commands, so SendPipeline does that.
 func SendPipeline(ctx context.Context, pipe Pipe) {
 	cmds, err := pipe.Exec(ctx)
 	if err == nil || slices.ContainsFunc(cmds, func(c redis.Cmder) bool { return c.Err() != nil }) {
@@ -226,7 +234,9 @@ func SendPipeline(ctx context.Context, pipe Pipe) {
 // WrapError is Wrap without a queue and a job.
 func WrapError(op string, err error) error { return Wrap(op, "", "", err) }
 
-// Wrap returns err as an OpError. errors.Is finds both err and its class, such as ErrBusy.
+// Wrap returns err as a jobdata.OpError that names the operation, the queue and the job. errors.Is then finds both
+// err and its class, such as jobdata.ErrBusy. Wrap returns nil for nil, and returns an error that already contains
+// an OpError unchanged.
 func Wrap(op, queue, job string, err error) error {
 	if err == nil || errors.As(err, new(*jobdata.OpError)) {
 		return err
@@ -246,11 +256,10 @@ var causes = []struct {
 	{jobdata.ErrCluster, "cluster"}, {jobdata.ErrClosed, "closed"}, {jobdata.ErrFormat, "format"}, {jobdata.ErrQueueFull, "queue_full"},
 }
 
-// Cause names the kind of a failed call in one word, from a fixed set, for labels
-// and the like: full, read_only, refused, busy, wrong_type, cluster, closed,
-// format, queue_full, no_script, unreachable (nothing was sent), no_answer (it may have been
-// applied), other; "" where nothing failed. It reads the errors of this package and
-// those of go-redis.
+// Cause says in one word why a call has failed, for example as the label of a metric. The words are full,
+// read_only, refused, busy, wrong_type, cluster, closed, format, queue_full, no_script, unreachable (nothing was
+// sent), no_answer (the command may have taken effect) and other. Cause returns "" if nothing has failed. It
+// understands both Kelpie's errors and those of go-redis.
 func Cause(err error) string {
 	if err == nil || IsNil(err) {
 		return ""
@@ -278,8 +287,8 @@ type checkKey struct{}
 // checking marks calls that probe what Redis allows. Some of them are expected to fail.
 func checking(ctx context.Context) context.Context { return context.WithValue(ctx, checkKey{}, true) }
 
-// CauseIn is Cause for a go-redis hook. It returns "" for an error reply to a probe of
-// permissions or settings.
+// CauseIn is Cause for a go-redis hook, which sees every command. It returns "" if Redis has refused a command that
+// only probes permissions or settings, because such a refusal is expected.
 func CauseIn(ctx context.Context, err error) string {
 	if ctx.Value(checkKey{}) != nil && isAnswer(err) {
 		return ""

@@ -4,8 +4,13 @@ import (
 	"context"
 )
 
-// NoteMaster stores the address of the master behind Sentinels. If another one was stored, it
-// writes the failover to the audit log.
+// When Redis fails over, the clients reconnect by themselves, and the change of the master is easy to miss. Yet a
+// failover can lose the last writes. So the sweeper's node records each new master in the audit log, where
+// operators see it (NoteMaster). Code that must check its data again after a failover or a restart compares the id
+// of the Redis process (RunID).
+
+// NoteMaster stores the address of the master that the Sentinels name. If a different address was stored before, it
+// also writes the failover to the audit log.
 func (c *Store) NoteMaster(ctx context.Context, addr string) error {
 	meta := c.Keys.Shared("meta")
 	old, err := c.Redis.HGet(ctx, meta, "master").Result()

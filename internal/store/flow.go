@@ -7,7 +7,10 @@ import (
 	"time"
 )
 
-// This file has what jobs and queues know of flows. Package internal/features/flows has the rest.
+// A flow is a graph of steps whose jobs can be in several queues, so its own state belongs to no queue. All flows
+// share one hash tag instead, which puts their keys on one master of a Redis Cluster. The functions below name
+// these keys, run scripts on them, and prepare a client to start a flow. Package internal/features/flows contains
+// the logic of flows.
 
 // FlowsName is the hash tag of the keys of all flows. No queue can have this name.
 const FlowsName = ":flows"
@@ -47,7 +50,7 @@ func (c *Store) PrepareFlow(ctx context.Context) (time.Time, error) {
 	pipe, meta := c.Pipeline(), c.Keys.Shared("meta")
 	format, known := pipe.Get(ctx, c.Keys.Shared("format")), pipe.HExists(ctx, meta, "flows")
 	if c.Cluster != nil {
-		pipe.HLen(ctx, c.Keys.Flow("", "meta")) // leads TIME to the master of the flows
+		pipe.HLen(ctx, c.Keys.Flow("", "meta")) // TIME has no key, so this command routes it to the master of the flows
 	}
 	now, sent := pipe.Time(ctx), time.Now()
 	SendPipeline(ctx, pipe)
@@ -65,15 +68,16 @@ func (c *Store) PrepareFlow(ctx context.Context) (time.Time, error) {
 	return now.Val(), err
 }
 
-// flowPreparation is a successful call of PrepareFlow.
+// flowPreparation records when the last successful call of PrepareFlow was sent, and how long it took.
 type flowPreparation struct {
 	sent time.Time
 	took time.Duration
 }
 
-// GuessFlowTime spares the round trip of PrepareFlow if that has succeeded within the last second. It returns
-// Redis's time as far as the client can tell, and by how much Redis's time may have passed this guess when a call
-// arrives there. flowstart.lua checks the guess, so it is about as exact as the time from PrepareFlow.
+// GuessFlowTime lets a client that starts many flows skip the round trip of PrepareFlow. ok is true if PrepareFlow
+// has succeeded within the last second. now is then an estimate of Redis's time, and tolerance says how far Redis's
+// clock may be past that estimate when a call arrives there. flowstart.lua checks the estimate, so an accepted
+// estimate is about as exact as the time from PrepareFlow.
 func (c *Store) GuessFlowTime() (now time.Time, tolerance time.Duration, ok bool) {
 	last := c.prepared.Load()
 	if last == nil || time.Since(last.sent) > time.Second {

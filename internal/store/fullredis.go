@@ -12,13 +12,17 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
 )
 
-// Above maxmemory Redis refuses each command that may need memory, and each MULTI. But it lets a
-// script go on once that has written. So a script that must work on a full Redis begins its writes
-// with an opener: a command that only deletes, and finds nothing. This file gives an opener to the
-// writes that have none.
+// A Redis that has reached maxmemory ("a full Redis") refuses each command that may need memory, and each MULTI.
+// That is right for new jobs. But nodes must still send heartbeats and finish jobs, and operators must still pause
+// queues, or Redis would never become free again.
+//
+// Redis checks its memory only at the first write of a script, and always allows a delete. So a script that must
+// work on a full Redis begins its writes with an opener: a delete that finds nothing. Force gives plain commands
+// the same ability, by sending them again in such a script if Redis has refused them.
 
-// forceSource runs commands behind an opener. KEYS has a key that never exists, and then the key of
-// each command. ARGV has for each command the number of its arguments, its name and these arguments.
+// forceSource is a script that runs an opener and then other commands. KEYS contains a key that never exists, and
+// then the key of each command. ARGV contains, for each command, the number of its arguments, its name and these
+// arguments.
 const forceSource = `redis.call('DEL', KEYS[1])
 local at = 1
 for i = 2, #KEYS do
@@ -28,10 +32,11 @@ for i = 2, #KEYS do
 end
 return 1`
 
-// Force sends small writes that must also work on a full Redis. add puts them into the pipeline.
-// Each has one key, and at most some thousand arguments. Their replies are not available.
+// Force sends small writes that must also work on a full Redis. add puts the writes into the pipeline. Each write
+// must have one key, and at most a few thousand arguments. The caller cannot rely on their replies.
 //
-// A Redis with free memory gets only the plain commands. The refused ones are sent again in a script.
+// Force first sends the plain commands, which is all that a Redis with free memory needs. It then sends the
+// commands that Redis has refused again, in a script with an opener.
 func (c *Store) Force(ctx context.Context, add func(Pipe)) error {
 	return c.force(ctx, c.Pipeline(), add)
 }
@@ -55,13 +60,15 @@ func (c *Store) force(ctx context.Context, pipe Pipe, add func(Pipe)) error {
 	}
 	var refused []redis.Cmder
 	for i, cmd := range cmds {
-		// A command that limits a key must follow the write again, although Redis has accepted it.
+		// A full Redis accepts EXPIRE and LTRIM. If such a command followed a refused write, it is repeated too, so
+		// that it also applies to what that write adds.
 		if cmd.Err() != nil || i > first && (cmd.Name() == "expire" || cmd.Name() == "ltrim") {
 			refused = append(refused, cmd)
 		}
 	}
 	err = c.sendOpened(ctx, refused)
-	if kind, _ := Explain(err); kind == jobdata.ErrRefused { // a user who only enqueues has no right to the opener
+	// a Redis user that may only enqueue lacks the permission for the opener
+	if kind, _ := Explain(err); kind == jobdata.ErrRefused {
 		return cmds[first].Err()
 	}
 	return err
@@ -92,7 +99,8 @@ func IsFullError(err error) bool {
 	return kind == jobdata.ErrFull
 }
 
-// withOpener returns a copy of a script of a queue that also works on a full Redis.
+// withOpener returns a copy of a script that begins with an opener, and so works on a full Redis. The script must
+// have the key waiting.
 func (s *Script) withOpener() *Script {
 	opened := *s
 	opened.code = buildOnce(s.Name, func() string {
@@ -101,10 +109,12 @@ func (s *Script) withOpener() *Script {
 	return &opened
 }
 
-// ForcedEnqueueScript stores jobs also on a full Redis. The caller limits their number.
+// ForcedEnqueueScript stores jobs even on a full Redis. Redis then sets no bound, so the caller must limit the
+// number of these jobs.
 var ForcedEnqueueScript = EnqueueScript.withOpener()
 
-// ForceEnqueues lets the client of this store enqueue jobs with a chosen id on a full Redis.
+// ForceEnqueues lets the client of this store enqueue jobs with a chosen id even on a full Redis. Package notifier
+// needs that, because its messages are jobs, and must also go out while Redis is full.
 func (c *Store) ForceEnqueues() { c.forces.Store(true) }
 
 // Variant returns ForcedEnqueueScript for EnqueueScript if ForceEnqueues was called. Otherwise it returns s.

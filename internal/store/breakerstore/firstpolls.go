@@ -11,13 +11,18 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
+// Circuit breakers need to know how long a pull worker has been running, for example to notice that a deploy is
+// going on. A single node cannot tell, because a worker that is new to this node may have polled another node for
+// days. So the nodes store the time of each worker's first poll in Redis, where the time that was stored first
+// stays.
+
 // FirstPollKept is how long Redis keeps the time of a worker's first poll after the last call of
 // ShareFirstPolls that named the worker.
 const FirstPollKept = 10 * time.Minute
 
-// ShareFirstPolls lets the nodes agree on when each pull worker first polled. here has the times at which
-// workers first called this node, by name. A time is stored unless it is 0 or Redis has one for that worker
-// already. ShareFirstPolls returns the times that Redis has for these workers. It works on a full Redis.
+// ShareFirstPolls lets the nodes agree on when each pull worker first polled. here contains, by the worker's name,
+// when each worker first called this node. Such a time is stored unless it is 0, or Redis already has a time for
+// that worker. ShareFirstPolls returns the times that Redis then has for these workers. It works on a full Redis.
 func (c Store) ShareFirstPolls(ctx context.Context, here map[string]blame.Millis) (map[string]blame.Millis, error) {
 	key := func(worker string) string { return c.Keys.Shared("firstpoll:" + worker) }
 	err := c.Force(ctx, func(pipe store.Pipe) {

@@ -15,10 +15,16 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// AssignSuspect records that a pull worker holds the suspect job of this claim. A worker may hold only one
-// suspect, across all queues and nodes. If it already holds another, AssignSuspect returns that one and
-// false. Otherwise it returns the claim's job and true. The worker is free again when the attempt ends or
-// saves a new value, so the caller has nothing to release.
+// A pull worker may send each of its requests to another node, so no single node knows all that the worker does.
+// Two facts are therefore kept in Redis. The first is when each worker last polled a queue, from which Workers
+// lists the queue's workers. The second is which suspect a worker runs. A suspect is a job that was running during
+// two crashes, and may be their cause. A worker gets only one suspect at a time, so that its next crash points to
+// one job.
+
+// AssignSuspect records that a pull worker runs the suspect job of this claim. A worker may run only one suspect,
+// across all queues and nodes. If the worker already runs another suspect, AssignSuspect returns that other job and
+// false. Otherwise it returns the claim's job and true. The worker is free again when the attempt ends or saves a
+// new value, so the caller has nothing to release.
 func (c Store) AssignSuspect(ctx context.Context, worker string, claim *jobrun.Claim) (held store.HeldJob, assigned bool, err error) {
 	keys := []string{c.Keys.Shared("suspect:" + worker), c.Keys.Shared("sessions")}
 	lease, keep := claim.Queue+" "+claim.ID+" "+claim.Token(), jobdata.Millis(claim.Timeout+time.Minute)
@@ -40,13 +46,14 @@ func (c Store) AssignSuspect(ctx context.Context, worker string, claim *jobrun.C
 	}
 }
 
-// MarkPolls stores when pull workers last polled a queue. It removes the workers that have not polled for
-// 10 minutes (pulledFor).
+// MarkPolls stores when pull workers last polled a queue. It removes the workers that have not polled for 10
+// minutes (store.PulledFor).
 func (c Store) MarkPolls(ctx context.Context, queue string, polled map[string]time.Time) error {
 	return c.markWorkers(ctx, queue, map[string]map[string]time.Time{c.Keys.Of(queue, "workers"): polled})
 }
 
-// markWorkers is MarkPolls for several keys of a queue.
+// markWorkers does the work of MarkPolls for several sorted sets of a queue. byKey contains, for each set, the time
+// of each worker by this node's clock. The times are converted to Redis's clock.
 func (c Store) markWorkers(ctx context.Context, queue string, byKey map[string]map[string]time.Time) error {
 	now, err := c.NowOf(ctx, queue)
 	if err != nil {
@@ -83,10 +90,10 @@ func (c Store) markWorkers(ctx context.Context, queue string, byKey map[string]m
 type Worker struct {
 	Name     string
 	LastCall time.Time // its last poll, or the last heartbeat of a job that it holds
-	Jobs     int
+	Jobs     int       // how many active jobs it holds
 }
 
-// Workers returns, by name, the pull workers that hold jobs of a queue or have polled it lately.
+// Workers returns the pull workers that hold jobs of a queue or have polled the queue lately, sorted by name.
 func (c Store) Workers(ctx context.Context, queue string) ([]Worker, error) {
 	pipe := c.Pipeline()
 	polls := pipe.ZRangeWithScores(ctx, c.Keys.Of(queue, "workers"), 0, -1)

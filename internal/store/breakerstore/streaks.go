@@ -15,12 +15,17 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// Streaks has the streak of each taker for one kind. A taker is a node or a pull worker. Its streak adds up
-// points for its failures since its last completed job: see package blame. Redis has the streaks as JSON in
-// the hash rows:KIND.
+// Suppose that mail.send fails ten times in a row on the node vm1. If other nodes complete that kind meanwhile,
+// something is wrong with vm1, and it should pause the kind. If the kind fails everywhere, a pause of vm1 would not
+// help. To tell these cases apart, the nodes share their failures through Redis. The functions below read and write
+// these records, and package blame judges them.
+
+// Streaks contains the streak of each taker for one kind. A taker is a node or a pull worker, and its streak adds
+// up points for its failures since its last completed job: see package blame. Redis stores the streaks as JSON in
+// the shared hash rows:KIND.
 //
-// A write is not atomic with the read before it, so an update can be lost. Then either a few points are
-// missing, or the next completed job repeats the write.
+// A write is not atomic with the read before it, so one of two concurrent updates can be lost. That does little
+// harm: either a few points are missing, or the next completed job repeats the write.
 type Streaks map[blame.Taker]blame.Streak
 
 // streaksKept is how long the hash outlives its last write.
@@ -28,7 +33,8 @@ const streaksKept = 24 * time.Hour
 
 func (c Store) streaksKey(kind string) string { return c.Keys.Shared("rows:" + kind) }
 
-// parseStreak returns an empty streak for a text that it cannot read.
+// parseStreak parses a stored streak, and drops the parts of it that have expired. It returns an empty streak for a
+// text that it cannot read.
 func parseStreak(text string, now blame.Millis) (r blame.Streak) {
 	if json.Unmarshal([]byte(text), &r) != nil {
 		return blame.Streak{}
@@ -37,7 +43,8 @@ func parseStreak(text string, now blame.Millis) (r blame.Streak) {
 	return r
 }
 
-// readStreaks sends some reads, and sets StreakClock.
+// readStreaks sends the reads that the caller has added to pipe. It asks for Redis's time in the same round trip,
+// to keep StreakClock accurate.
 func (c Store) readStreaks(ctx context.Context, pipe store.Pipe) error {
 	now := pipe.Time(ctx)
 	err := store.PipelineError(pipe.Exec(ctx))
@@ -70,7 +77,7 @@ func (c Store) StreaksOfKinds(ctx context.Context, kinds []string) (map[string]S
 	return all, err
 }
 
-// StreaksOf returns, by kind, the streaks that some takers have.
+// StreaksOf returns the streaks of the given takers, by kind. A taker without a stored streak is left out.
 func (c Store) StreaksOf(ctx context.Context, kinds []string, takers ...blame.Taker) (map[string]Streaks, error) {
 	fields := make([]string, len(takers))
 	for i, taker := range takers {
@@ -113,12 +120,14 @@ func (c Store) WriteStreaks(ctx context.Context, all map[string]Streaks) error {
 	}))
 }
 
-// crashSample is how many jobs of a queue show which kinds a dead node has run.
+// crashSample is how many of a dead node's jobs CountCrash reads in each queue, to learn which kinds the node was
+// running.
 const crashSample = 32
 
-// CountCrash records the crash of a node, for each kind that the node was running. It adds the crash to the
-// node's streak, and to the shared streak blame.Newcomers if that counts the node. held lists the jobs of
-// the dead session by queue. Call it before they are reclaimed, so that their next taker knows of the crash.
+// CountCrash records the crash of a node, for each kind that the node itself was running. It adds the crash to the
+// node's streak. If the node belongs to the shared streak blame.Newcomers, it adds the crash there too. held lists
+// the jobs of the dead session by queue. Call CountCrash before these jobs are recovered, so that the node or
+// worker that gets them next knows of the crash.
 func (c Store) CountCrash(ctx context.Context, node string, held map[string][]string) error {
 	misses := map[string]blame.Miss{}
 	for queue, ids := range held {
@@ -166,8 +175,8 @@ func (c Store) CountCrash(ctx context.Context, node string, held map[string][]st
 	return c.WriteStreaks(ctx, all)
 }
 
-// LeftBy returns the nodes and pull workers that do not run this waiting job, because it is at risk and
-// others do better with its kind: see package blame. The result is sorted.
+// LeftBy returns the nodes and pull workers that leave this waiting job to others, sorted. They do so if the job is
+// at risk, and others do better with its kind: see package blame.
 func (c Store) LeftBy(ctx context.Context, queue, id string) (takers []blame.Taker, _ error) {
 	claims, err := jobrun.Resume(ctx, c.Store, queue, []string{id}, []string{""})
 	if err != nil || !jobrun.RiskOf(claims[0]).IsAtRisk() {

@@ -14,11 +14,16 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// workerKept is how long a pull worker counts for a kind after it was noted. Nodes note the
-// workers of open polls and leases every 10 s.
+// A circuit breaker compares a failing pull worker with the other workers that run the same kind, so it must know
+// which workers these are. They may poll other nodes, so each node notes in Redis which of its workers ask for
+// which kinds. A worker stops counting 20 seconds after its last note, or as soon as it says that it is stopping,
+// because a worker that has gone cannot take over any jobs.
+
+// workerKept is how long a pull worker counts for a kind after a node has last noted it. Every 10 s, a node notes
+// the workers that are waiting in a poll or hold a lease.
 const workerKept = 20 * time.Second
 
-// WorkerKind says that a pull worker takes a kind, or AnyKind.
+// WorkerKind says that a pull worker takes jobs of a kind. Kind is jobdata.AnyKind if the worker takes every kind.
 type WorkerKind struct{ Worker, Kind string }
 
 // MarkWorkerKinds stores when pull workers last asked a queue for kinds.
@@ -75,8 +80,9 @@ func (c Store) WorkersOfKind(ctx context.Context, queue, kind string) ([]string,
 	return c.withoutLeaving(ctx, queue, slices.Compact(names), leaving.Val())
 }
 
-// IsBeingDeployed reports that a deploy of the pull workers of a kind may be going on: a worker of the kind has
-// started within the given time, and the worker that asks has not been the only one of its queue.
+// IsBeingDeployed reports whether a deploy of the pull workers of a kind may be going on. That is so if one of the
+// kind's workers, or the given worker, has started within the given time, and some worker other than the given one
+// has polled the queue lately.
 func (c Store) IsBeingDeployed(ctx context.Context, queue, kind, worker string, within time.Duration) (bool, error) {
 	workers, err := c.WorkersOfKind(ctx, queue, kind)
 	if err != nil {
@@ -95,7 +101,8 @@ func (c Store) IsBeingDeployed(ctx context.Context, queue, kind, worker string, 
 	return hasCompany && slices.ContainsFunc(firstPolls, isNew), store.Wrap("list workers", queue, "", err)
 }
 
-// withoutLeaving drops the workers that have not polled since they said that they leave.
+// withoutLeaving removes from names, which must be sorted, the workers that have not polled since they said that
+// they are stopping.
 func (c Store) withoutLeaving(ctx context.Context, queue string, names []string, leaving []redis.Z) ([]string, error) {
 	pipe, leftAt, polledAt := c.Pipeline(), map[string]float64{}, map[string]*redis.FloatCmd{}
 	for _, z := range leaving {
@@ -111,7 +118,8 @@ func (c Store) withoutLeaving(ctx context.Context, queue string, names []string,
 
 // Run describes the current attempt of an active job.
 type Run struct {
-	Taker   blame.Taker // node or pull worker; just after a lease began, it may name the worker's node
+	// the node or pull worker that runs the attempt; just after a lease began, it may name the worker's node
+	Taker   blame.Taker
 	Start   blame.Millis
 	IsRetry bool
 }
@@ -119,7 +127,8 @@ type Run struct {
 // runsSample is about how many jobs SomeRuns reads.
 const runsSample = 200
 
-// SomeRuns returns the active jobs of a queue, or a sample of many.
+// SomeRuns describes the current attempts of a queue's active jobs. If there are many, it reads a sample of about
+// 200.
 func (c Store) SomeRuns(ctx context.Context, queue string) ([]Run, error) {
 	pairs, _, err := rediscluster.Whole(c.Redis).HScan(ctx, c.Keys.Of(queue, "active"), 0, "", runsSample).Result()
 	if err != nil || len(pairs) == 0 {

@@ -7,27 +7,30 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// Scope ties together the calls of one action of an operator. Such an action first lists or counts jobs, and
-// then changes only those jobs with bulk operations. The zero value restricts and records nothing.
+// Scope ties together the calls that make up one action of an operator. For example, the operator asks to retry all
+// dead jobs, is told that these are 500, and confirms a minute later. The action must then retry these 500 jobs,
+// and not the jobs that have died in the meantime. So the count records its jobs in the Scope, and the bulk
+// operation changes only those jobs. The zero value restricts nothing and records nothing.
 type Scope struct {
 	States []jobdata.State // narrows queue.Unfinished to some of UnfinishedStates
-	Start  *store.Snapshot // later jobs are skipped; nil: the call takes its own
+	Start  *store.Snapshot // jobs that arrive after this snapshot are skipped; if nil, the call takes its own
 
-	// For a page of ended jobs.
+	// These fields apply to a call that reads a page of ended jobs.
 	NewestFirst bool
 	Cursors     *[]string // receives, for each job, the cursor that continues after it
 
-	// For a count.
+	// These fields apply to a call that counts jobs.
 	Record *IDSet                  // receives the counted jobs
-	Sizes  map[jobdata.State]int64 // receives their number in each state
+	Sizes  map[jobdata.State]int64 // receives the number of counted jobs in each state
 
-	// For an operation.
-	Only   *IDSet    // it skips all other jobs, and deletes from the set those that it has dealt with
-	Strict *SetAside // shared by the operations on one queue; the caller finishes it
-	Undo   *UndoJobs // shared by the retries in all queues; the caller finishes it
-	Due    *DueTime  // makes queue.Client.EditAll a reschedule
+	// These fields apply to a bulk operation. It puts off the jobs that it collects in Strict and Undo, and the
+	// caller must deal with these jobs after the last operation.
+	Only   *IDSet    // the operation skips all other jobs, and deletes the handled jobs from this set
+	Strict *SetAside // shared by all operations on one queue
+	Undo   *UndoJobs // shared by the retries in all queues
+	Due    *DueTime  // makes queue.Client.EditAll reschedule the jobs
 
-	// For a retry or an edit: see the fields of Change.
+	// These fields apply to a retry or an edit, and mean the same as in Change.
 	KeepAfterEnd bool
 	Resumed      *ResumedFlows
 }

@@ -8,13 +8,17 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
+// An operator can name jobs by their ids and cancel, remove, reschedule, retry or edit them. All five actions take
+// the same way through Kelpie, so one type describes each of them with its options (Change), and another type
+// describes the outcome for a job (Changed). Package jobstore carries out the change.
+
 // Change is an action on jobs that the caller names by their ids. Each action reads only its own fields.
 type Change struct {
 	// Action is store.ActionCancel, ActionRemove, ActionReschedule, ActionRetry or ActionEdit.
 	Action string
 
-	Force     bool    // a removal also takes active jobs
-	Due       DueTime // of a reschedule. A retry has only Over.
+	Force     bool    // a removal also removes active jobs
+	Due       DueTime // the new due time of a reschedule; a retry uses only its field Over
 	FromStart bool    // a retry deletes the saved values
 	Priority  *int    // the new priority after a retry or an edit
 
@@ -35,7 +39,7 @@ type Change struct {
 	Resumed *ResumedFlows
 }
 
-// CheckOver returns ErrBadInput unless due times can be spread over the duration d.
+// CheckOver returns jobdata.ErrBadInput unless due times can be spread over the duration d.
 func CheckOver(d time.Duration) error {
 	if d < 0 || d > jobdata.MaxDelay {
 		return fmt.Errorf("over %v: must be 0 to 100 years%w", d, jobdata.BadInput)
@@ -61,6 +65,6 @@ func (c Change) CheckEdit(maxPayload int) error {
 // Changed is what a Change has done to one job.
 type Changed struct {
 	Queue string        // differs from the queue that the caller has named if the job had been moved from there
-	State jobdata.State // the new state after a cancel, and otherwise the state that the job had
+	State jobdata.State // after a cancel, the job's new state; after other actions, its former state
 	Err   error
 }

@@ -7,11 +7,14 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
-// Spread gives the jobs of a retry or a reschedule evenly spaced due times, over many calls of a script.
-// With a nil Spread they are all due at the same time. A Spread is not safe for concurrent use.
+// Spread gives the jobs of a retry or a reschedule evenly spaced due times, so that they do not all start at once.
+// For example, if 600 jobs are retried over 10 minutes, one job becomes due each second. Such an action takes many
+// calls of a script, so the Spread remembers where the next call must continue.
+//
+// With a nil Spread, all jobs are due at the same time. A Spread is not safe for concurrent use.
 type Spread struct {
-	step, offset int64            // µs: between two jobs, and from the start to the next job
-	starts       map[string]int64 // ms, by queue: each master has its own clock
+	step, offset int64            // in µs: the time between two jobs, and from the start to the next job
+	starts       map[string]int64 // when the spread starts, in ms; by queue, because each master has its own clock
 }
 
 // NewSpread returns a Spread that distributes the given number of jobs over a duration. It returns nil if
@@ -31,8 +34,9 @@ func (s *Spread) Args(queue string) []any {
 	return []any{s.step, s.starts[queue], s.offset}
 }
 
-// Advance reads the outcomes in a reply of revive.lua or reschedule.lua. It stores where the next call must
-// continue the spread, and returns the rest: one letter for the outcome of each job.
+// Advance takes the outcomes from a reply of revive.lua or reschedule.lua. They consist of one letter for each job,
+// followed by the position at which the next call must continue. Advance stores that position, and returns the
+// letters.
 func (s *Spread) Advance(queue, outcomes string) string {
 	parts := strings.Split(outcomes, " ")
 	if s != nil && len(parts) >= 3 {

@@ -9,15 +9,18 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// A retry of dead jobs reads their flow, revives them in their queue, and notes that in the flow. These
-// keys may be on different masters, so a lock lets the next retry see all of that.
+// To retry a dead job of a flow takes three steps: read the flow, put the job back into its queue, and note that in
+// the flow. On a Redis Cluster the flow and the queue can be on different masters, so no single script can do all
+// three. If two retries ran at once, the second could read the flow before the first had noted its change. So a
+// retry takes a lock for each flow, and the next retry sees the result of all three steps.
+
 const (
-	retryLease = 10 * time.Second // after which a crashed program no longer holds the lock
+	retryLease = 10 * time.Second // the lock expires after this time, in case its holder has crashed
 	retryPoll  = 10 * time.Millisecond
 )
 
-// LockFlows waits until no other retry of dead jobs works on the flows of some jobs. It sends no
-// command if none of the jobs belongs to a flow.
+// LockFlows locks the flows to which the given jobs belong, and waits while another retry of dead jobs holds one of
+// these locks. It sends no command if none of the jobs belongs to a flow.
 func (c Store) LockFlows(ctx context.Context, ids []string) (unlock func(), err error) {
 	var keys []string
 	for _, id := range ids {
@@ -25,13 +28,13 @@ func (c Store) LockFlows(ctx context.Context, ids []string) (unlock func(), err 
 			keys = append(keys, c.Keys.Flow(uid, "retrying"))
 		}
 	}
-	slices.Sort(keys) // so that two retries never wait for each other
+	slices.Sort(keys) // all retries lock in the same order, so that two of them cannot deadlock
 	asked := map[string]time.Time{}
 	unlock = func() { c.unlockFlows(ctx, asked) }
 	for _, key := range slices.Compact(keys) {
-		// If a late try has taken the lock, the next one waits until that expires.
+		// If a try took the lock but its reply was late, the next try waits until that lock expires.
 		at, err := store.RepeatRead(ctx, c.Store, func() (time.Time, error) { return c.lockFlow(ctx, key) })
-		if store.IsFullError(err) { // no job can be revived either
+		if store.IsFullError(err) { // a full Redis refuses to retry the jobs too, so no lock is needed
 			continue
 		}
 		if err != nil {
@@ -43,7 +46,8 @@ func (c Store) LockFlows(ctx context.Context, ids []string) (unlock func(), err 
 	return unlock, nil
 }
 
-// lockFlow returns when it has sent the command that got the lock.
+// lockFlow waits until it gets the lock. It returns the time at which it sent the successful command, which is the
+// earliest time at which the lease can have begun.
 func (c Store) lockFlow(ctx context.Context, key string) (time.Time, error) {
 	for {
 		at := time.Now()
@@ -52,7 +56,7 @@ func (c Store) lockFlow(ctx context.Context, key string) (time.Time, error) {
 			return at, err
 		}
 		if c.Redis.PTTL(ctx, key).Val() > retryLease { // the clock of Redis was set back
-			c.Redis.PExpire(ctx, key, retryLease) // after an error the next turn tries again
+			c.Redis.PExpire(ctx, key, retryLease) // after an error, the next round of the loop tries again
 		}
 		select {
 		case <-ctx.Done():
@@ -62,7 +66,8 @@ func (c Store) lockFlow(ctx context.Context, key string) (time.Time, error) {
 	}
 }
 
-// unlockFlows leaves a lock whose lease is nearly over, since another retry may soon have it.
+// unlockFlows deletes the locks. It leaves a lock alone if less than a second of its lease remains, because the
+// lock might expire and belong to another retry before the delete arrives.
 func (c Store) unlockFlows(ctx context.Context, asked map[string]time.Time) {
 	var keys []string
 	for key, at := range asked {

@@ -15,9 +15,14 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// This file has what a retry of dead jobs does for their flows. internal/rules/flowrules/undo.go has the rule.
+// A dead job that belongs to a flow cannot always simply go back into its queue. Its flow may have been cancelled.
+// Or the job belongs to an undo step, which runs only after earlier steps have failed ("when: failed"), and must
+// wait while those steps are being retried. So before a retry revives dead jobs, which means that it puts them back
+// into their queue, HandOver passes some of them to their flows instead. Afterwards, ResumeFlows tells the flows
+// which jobs run again. internal/rules/flowrules/undo.go contains the rule that chooses the way for each job.
 
-// ErrFlowRefuses is an ErrWrongState for the retry of a job that its flow does not allow.
+// ErrFlowRefuses means that a job cannot be retried, because its flow was cancelled or removed. It is a
+// jobdata.ErrWrongState.
 var ErrFlowRefuses = fmt.Errorf("%w", jobdata.ErrWrongState)
 
 // LoadFlow reads the values of flowrules.Fields into f. It returns false if they are damaged.
@@ -25,7 +30,7 @@ func LoadFlow(f *flowrules.Flow, values store.Reply) bool {
 	return f.Load(func(field string) string { return values.Str(slices.Index(flowrules.Fields, field)) })
 }
 
-// FlowJobs has the flows of some jobs, by uid.
+// FlowJobs contains the flows to which some jobs belong, by the uid of the flow.
 type FlowJobs map[string]*jobsFlow
 
 type jobsFlow struct {
@@ -51,7 +56,7 @@ func (c Store) FlowsOfJobs(ctx context.Context, ids []string) (FlowJobs, error) 
 	all := FlowJobs{}
 	for uid, record := range records {
 		f := &jobsFlow{Flow: flowrules.Flow{UID: uid}}
-		if LoadFlow(&f.Flow, record.Val()) { // a damaged flow does not keep its jobs dead
+		if LoadFlow(&f.Flow, record.Val()) { // the jobs of a damaged flow get no route, so they are revived as usual
 			f.levels, f.routes = f.Levels(), f.Routes()
 		}
 		all[uid] = f
@@ -59,7 +64,7 @@ func (c Store) FlowsOfJobs(ctx context.Context, ids []string) (FlowJobs, error) 
 	return all, nil
 }
 
-// stepOfJob returns the uid of a job's flow, and the place of its step.
+// stepOfJob returns the uid of a job's flow and the index of its step, which are both part of the job's id.
 func stepOfJob(id string) (uid string, step int, ok bool) {
 	uid, name, ok := jobdata.FlowOfJob(id)
 	text, _, _ := strings.Cut(name, ":")
@@ -124,7 +129,9 @@ func (c Store) HandOver(ctx context.Context, queue string, ids []string, resumed
 	return results, nil
 }
 
-// handTo gives jobs to their flow, which is the same for all, and adds their results.
+// handTo passes jobs, which all belong to the same flow, to that flow, and adds an entry for each job to results.
+// It asks for a retry of the whole flow if one of the jobs needs that, and otherwise asks the flow to defer their
+// steps.
 func (c Store) handTo(ctx context.Context, all FlowJobs, queue string, ids []string, results map[string]error, resumed *ResumedFlows) error {
 	pipe := c.Pipeline()
 	var dead, cancelled []*redis.FloatCmd
@@ -138,7 +145,7 @@ func (c Store) handTo(ctx context.Context, all FlowJobs, queue string, ids []str
 	f, _ := all.find(ids[0])
 	var items []any
 	var retries bool
-	var undo int64 // how many of the jobs wait for their work
+	var undo int64 // how many of the jobs must wait for the steps that they undo
 	for i, id := range ids {
 		_, step := all.find(id)
 		deferred := f.Status.Steps[step].Deferred
@@ -171,7 +178,8 @@ func (c Store) handTo(ctx context.Context, all FlowJobs, queue string, ids []str
 	return err
 }
 
-// deferSteps asks the sweeper to defer some steps with so many dead jobs.
+// deferSteps asks the sweeper to defer undo steps until the steps that they undo have ended. items names the undo
+// steps, and jobs is the number of their dead jobs.
 func (c Store) deferSteps(ctx context.Context, f *flowrules.Flow, jobs int64, items []any, resumed *ResumedFlows) (refusal, err error) {
 	resumed.note(f.UID, false)
 	if refusal, err = c.markFlow(ctx, f, "check", items...); refusal == nil && err == nil {
@@ -187,10 +195,11 @@ func (c Store) retryFlow(ctx context.Context, f *flowrules.Flow, resumed *Resume
 	return refusal, err
 }
 
-// anySteps lets flowmark.lua accept a retry however many steps have started.
+// anySteps is the argument that makes flowmark.lua accept a retry no matter how many steps have started.
 const anySteps = ""
 
-// markFlow calls flowmark.lua. A flow that is gone or has completed needs no undo, so that is no refusal.
+// markFlow stores a request for the sweeper in a flow, with flowmark.lua. It returns a refusal if the flow was
+// cancelled. A flow that is gone or has completed causes no refusal, because it has nothing left to undo.
 func (c Store) markFlow(ctx context.Context, f *flowrules.Flow, act string, items ...any) (refusal, err error) {
 	reply, err := c.RequestOnFlow(ctx, store.FlowMarkScript, f.UID, append([]any{act, rand.Text(), anySteps}, items...)...)
 	if state := reply.Str(2); reply.Status() == "WRONG" && state != string(flowrules.Completed) {
@@ -199,9 +208,9 @@ func (c Store) markFlow(ctx context.Context, f *flowrules.Flow, act string, item
 	return nil, err
 }
 
-// RequestOnFlow runs a client's script on the keys of a flow. It puts a recent Redis time and uid before
-// args. By that time the script refuses a command that is more than 5 minutes old. If the result of a call is
-// unknown, RequestOnFlow repeats it for as long as an enqueue would.
+// RequestOnFlow runs a script on the keys of a flow, on behalf of a client. It puts a recent time of Redis and uid
+// before args. The script uses that time to refuse a command that is more than 5 minutes old. If the outcome of a
+// call is unknown, RequestOnFlow repeats the call for as long as an enqueue would be repeated.
 func (c Store) RequestOnFlow(ctx context.Context, script *store.Script, uid string, args ...any) (store.Reply, error) {
 	age, err := store.RepeatRead(ctx, c.Store, func() (int64, error) { return c.ServerTime(ctx, store.FlowsName) })
 	if err != nil {

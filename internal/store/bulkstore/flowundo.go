@@ -10,11 +10,17 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
+// One bulk retry can meet dead jobs of the same flow in several queues, and in any order. Suppose that a step
+// "charge" has died, and that its undo step "refund" has died too. If the retry came to "refund" first, the flow
+// would not know yet that "charge" is about to run again. So the retry remembers two things across all its calls:
+// the jobs of undo steps, which it retries last (UndoJobs), and the flows that it has already changed
+// (ResumedFlows).
+
 // UndoJobs collects the jobs of undo steps during a bulk retry, which retries them last. An undo step runs
 // after earlier steps of its flow have failed ("when: failed"). By the end of the retry, the flow knows
 // whether those earlier steps are retried too, whatever the queues and the order of their jobs.
 type UndoJobs struct {
-	ids     map[int]map[string][]string // by level and queue
+	ids     map[int]map[string][]string // by FlowJobs.Level, and then by queue
 	has     map[string]bool
 	Spreads map[string]*Spread // by queue
 }
@@ -73,10 +79,10 @@ func (u *UndoJobs) All() iter.Seq2[string, []string] {
 // operator share one record, so that the action retries each flow only once and can report what it has changed.
 type ResumedFlows struct {
 	mu      sync.Mutex
-	uids    []string // the first ones
+	uids    []string // the first maxResumed flows that were changed
 	retried map[string]bool
 
-	deferred int64 // jobs of undo steps
+	deferred int64 // how many jobs of undo steps were left to their flows
 }
 
 const maxResumed = 200

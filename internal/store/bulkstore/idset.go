@@ -9,9 +9,12 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
-// IDSet records the jobs that were counted when an operator was asked to confirm a bulk operation, so that
-// the operation changes no other jobs. It keeps an 8-byte hash for each job. A set overflows when it would
-// exceed its limit. A nil or overflowed set counts as containing every job.
+// IDSet records the jobs that were counted when an operator was asked to confirm a bulk operation, so that the
+// operation changes no other jobs. For example, a job that dies while the operator reads the question "Remove 500
+// dead jobs?" is not in the set, and stays.
+//
+// To save memory, the set keeps only an 8-byte hash for each job. A set overflows when it would exceed its limit. A
+// nil or overflowed set counts as containing every job.
 type IDSet struct {
 	hashes map[uint64]struct{} // nil after an overflow
 	limit  int64
@@ -59,7 +62,8 @@ func (s *IDSet) Delete(queue string, states []jobdata.State, id string) {
 	}
 }
 
-// hashOfJob must not change: a node of another release may get the answer to a question.
+// hashOfJob returns the hash that stands for a job in a set. The hash must stay the same in all releases, because
+// the operator's confirmation may reach a node of another release than the node that counted the jobs.
 func hashOfJob(queue string, state jobdata.State, id string) uint64 {
 	h := fnv.New64a()
 	_, _ = h.Write([]byte(queue + " " + string(state) + " " + id))

@@ -14,9 +14,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// An action that ends many jobs works in steps, while their groups run. If it began at the front of
-// a strict group, jobs behind the gaps would start. So it ends these jobs from the last to the
-// first, and the head at the very end. Wherever it stops, the first jobs of the group are left.
+// The jobs of a strict group must run in their order, and none may be skipped. Suppose that an operator cancels the
+// jobs 1 to 1,000 of such a group. The bulk operation works in steps, and the nodes keep running meanwhile. If it
+// cancelled the jobs 1 to 100 first, a node would start job 101, although the jobs before it never ran. So the
+// operation sets the jobs of strict groups aside, and then ends them from the last to the first. Wherever it is
+// interrupted, the jobs that remain are the first jobs of the group, without a gap.
 
 // SetAside collects the jobs of strict groups that a bulk operation (an action) has selected in one queue.
 // The action ends them after all other jobs.
@@ -24,11 +26,12 @@ type SetAside struct {
 	States []jobdata.State   // the states from which the action takes jobs
 	Groups map[string]string // the group of each job that is set aside, by job id
 
-	// Takes says which jobs the action sets aside, and Sort in which order it then changes them.
+	// Takes reports whether the action sets aside a job with this order and state. Sort returns the order in which
+	// the action then changes these jobs.
 	Takes func(jobdata.Order, jobdata.State) bool
 	Sort  func(c Store, ctx context.Context, queue string, groupOf map[string]string) ([]string, error)
 
-	// Finish ends the jobs in steps. It is nil while there are no jobs.
+	// Finish ends the jobs that were set aside, in steps. It is nil as long as no job is set aside.
 	Finish func(ctx context.Context) iter.Seq2[Ended, error]
 }
 
@@ -83,10 +86,10 @@ func (c Store) InDueOrder(ctx context.Context, queue string, groupOf map[string]
 	return ids, nil
 }
 
-// LastFirst returns the ids of jobs in the order in which an action must end them: within each group, from
-// the last job to the first. groupOf has the group of each job, by id.
+// LastFirst returns the ids of jobs in the order in which an action must end them: within each group, from the last
+// job to the first. groupOf maps the id of each job to its group.
 func (c Store) LastFirst(ctx context.Context, queue string, groupOf map[string]string) (ids []string, err error) {
-	var groups []string // with several jobs
+	var groups []string // the groups with more than one job; only these need a search
 	sizes := map[string]int{}
 	for _, group := range groupOf {
 		sizes[group]++
@@ -107,9 +110,10 @@ func (c Store) LastFirst(ctx context.Context, queue string, groupOf map[string]s
 // FindLastFirst searches the delayed jobs, the waiting jobs and the heads of some groups. It returns the ids
 // that wanted accepts, in the order in which an action must end them: the last job of a group first.
 //
-// Jobs move from delayed to the inbox (the waiting jobs that are in no lane yet) and on to their lanes, and
-// keep their order. The search visits these places in the same order, so it misses no job. If it sees a job
-// twice, the later place counts.
+// A job can move during the search: from delayed to the inbox, which contains the waiting jobs that are not yet
+// sorted into groups, and from there to the lane of its group. The jobs keep their order when they move. The search
+// visits these three places in the same order, so it misses no job. If it sees a job twice, it uses the position in
+// the later place.
 func (c Store) FindLastFirst(ctx context.Context, queue string, groups []string, wanted func(id string) bool) ([]string, error) {
 	inbox := store.WholeState(jobdata.Waiting)
 	inbox[len(inbox)-1].To = fmt.Sprint(int64(store.LanesStart - 1))
@@ -117,7 +121,8 @@ func (c Store) FindLastFirst(ctx context.Context, queue string, groups []string,
 	for _, spans := range []func() ([]store.Span, error){
 		func() ([]store.Span, error) { return store.WholeState(jobdata.Delayed), nil },
 		func() ([]store.Span, error) { return inbox, nil },
-		func() ([]store.Span, error) { return c.lanesOf(ctx, queue, groups) }, // only now: a group may just have got its lane
+		// read this late, because a group may get its lane during the search
+		func() ([]store.Span, error) { return c.lanesOf(ctx, queue, groups) },
 	} {
 		parts, err := spans()
 		from := len(all)
@@ -138,7 +143,8 @@ func (c Store) FindLastFirst(ctx context.Context, queue string, groups []string,
 	return keepLast(all), err
 }
 
-// lanesOf returns spans that have the lanes of the groups.
+// lanesOf returns ranges of the sorted set waiting that cover the lanes of the groups. For several groups it
+// returns one range with all lanes of the queue.
 func (c Store) lanesOf(ctx context.Context, queue string, groups []string) ([]store.Span, error) {
 	if len(groups) > 1 {
 		return []store.Span{store.AllLanes}, nil
@@ -165,7 +171,7 @@ func (c Store) appendIDs(ctx context.Context, ids []string, queue string, part s
 	return ids, nil
 }
 
-// keepLast deletes each id that comes again later.
+// keepLast removes duplicates from ids, and keeps the last occurrence of each id.
 func keepLast(ids []string) []string {
 	left := make(map[string]int, len(ids))
 	for _, id := range ids {

@@ -10,11 +10,16 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
+// An unfinished job keeps changing its state: it waits, becomes active, fails, and is delayed until its next
+// attempt. Suppose that an operator cancels all unfinished jobs, and the operation went through the waiting jobs
+// first and then through the delayed jobs. It would miss a job that became due in between. So the three states are
+// counted together and scanned together, with lua/unfinished.lua.
+
 // UnfinishedStates are the states between which a job moves until it ends.
 var UnfinishedStates = []jobdata.State{jobdata.Waiting, jobdata.Delayed, jobdata.Active}
 
-// JoinUnfinished divides states into sets that an operation handles one after the other. The first set has
-// all unfinished states among them, if there are any. Each other state is a set of its own.
+// JoinUnfinished divides states into sets that an operation handles one after the other. All unfinished states
+// among them form the first set. Each other state forms a set of its own.
 func JoinUnfinished(states []jobdata.State) (sets [][]jobdata.State) {
 	var unfinished []jobdata.State
 	for _, s := range states {
@@ -39,7 +44,7 @@ func (c Store) UnfinishedSizes(ctx context.Context, queue string) (map[jobdata.S
 	return map[jobdata.State]int64{jobdata.Waiting: r.Int(2), jobdata.Delayed: r.Int(3), jobdata.Active: r.Int(4)}, err
 }
 
-// Located is a job and where it was seen. A waiting job has no score.
+// Located is the id of a job, and the place in which a scan has seen the job. For a waiting job, Score is not set.
 type Located struct {
 	ID string
 	store.Place

@@ -11,7 +11,12 @@ import (
 	"github.com/kelpiehq/kelpie/internal/rules/errorcause"
 )
 
-const maxExample = 200 // characters
+// An operator who finds 50,000 dead jobs cannot read them all, and usually they have died of a few causes. For
+// example, the errors "no user 17" and "no user 42" of one kind are the same cause, because they differ only in a
+// number. A Tally sorts dead jobs into such causes, and keeps for each cause what a summary shows: the number of
+// jobs, an example, and when the first and the last job died.
+
+const maxExample = 200 // the most characters in Cause.Example
 
 // Cause describes the dead jobs that have the same kind and, apart from details such as numbers, the same last error.
 // Its fields are stored in Redis under their names.
@@ -54,13 +59,14 @@ type Job struct {
 	schedule           string
 	tick               int64
 	hasSaved, isRecent bool
-	texts              map[string]string // by error; jobs that share it save the slow search for numbers in equal errors
+	// caches errorcause.Text by error; jobs share it, because that function is slow
+	texts map[string]string
 }
 
 // Tally counts dead jobs by the code of their cause.
 type Tally map[string]*Cause
 
-// Add counts a job. It must not have died before the jobs that the tally has.
+// Add counts a job. Jobs must be added in the order in which they died.
 func (t Tally) Add(j Job) {
 	var last jobdata.Failure
 	if len(j.Failures) > 0 {
@@ -91,7 +97,8 @@ func (t Tally) Add(j Job) {
 	t.merge(&one)
 }
 
-// merge adds jobs that have died after the jobs that the tally has. It shares no slice with later.
+// merge adds the jobs of later to the tally. They must have died after the jobs that the tally already counts. The
+// tally shares no slice with later afterwards.
 func (t Tally) merge(later *Cause) {
 	c := t[later.Code]
 	if c == nil {
@@ -126,9 +133,12 @@ func exampleOf(text string) string {
 	return strings.Join(strings.Fields(strings.ToValidUTF8(line, "")), " ")
 }
 
-// Crashed says what a dead job has probably crashed, such as "vm8 and vm10", or "". failures are its last ones,
-// newest first. The texts are those of reclaim.lua and of silent pull workers. isExcused names the crashes that
-// are not the job's fault.
+// Crashed says what a dead job has probably crashed, such as "vm8 and vm10" or "its pull workers". It returns ""
+// unless the job's last attempt ended in a crash, and at least two crashes count against the job. failures are the
+// job's last failures, the newest first. isExcused reports whether a crash was not the job's fault.
+//
+// Crashed recognizes the error texts that lua/reclaim.lua writes, and those that nodes write for a silent pull
+// worker.
 func Crashed(failures []jobdata.Failure, isExcused func(jobdata.Failure) bool) string {
 	var nodes []string
 	for _, f := range slices.Backward(failures) {
@@ -139,7 +149,7 @@ func Crashed(failures []jobdata.Failure, isExcused func(jobdata.Failure) bool) s
 	switch {
 	case len(nodes) < 2 || failures[0].Reason != jobdata.ReasonStalled:
 		return ""
-	case strings.HasPrefix(failures[0].Error, "worker "): // Node is the one that it polled
+	case strings.HasPrefix(failures[0].Error, "worker "): // Failure.Node is only the node that the worker polled
 		return "its pull workers"
 	case !strings.Contains(failures[0].Error, "the only suspect"): // on busy nodes a poison job is "not the only suspect"
 		return ""

@@ -25,15 +25,15 @@ import (
 )
 
 const (
-	bytesPerSecond = 200_000 // of stored counts: see Pause
+	bytesPerSecond = 200_000 // Pause returns one second for so many bytes of stored counts
 	jobsPerStep    = 160     // as many as count.lua reads in one call
-	saveAfter      = 20_000  // jobs, so that a long pass that is cut off has not been in vain
+	saveAfter      = 20_000  // a pass saves after so many jobs, so that an interrupted pass keeps its work
 )
 
 //go:embed count.lua
 var source string
 
-// Script does the steps of counters, and Keys names the keys that it needs for each queue.
+// Script runs the steps that Counter.Request asks for. Keys names the keys that the script needs for each queue.
 var (
 	Script = store.NewScript("count", source)
 	Keys   = []string{"dead", "jobs", "tries", "meta", "saved", "causes"}
@@ -63,10 +63,10 @@ type Counter struct {
 	unread  []position // jobs of that chunk whose causes are read next
 	hasMore bool       // that chunk has further jobs behind unread
 
-	stored    string // what the key causes has, as far as the counter knows
-	toStore   string
-	sinceSave int  // how many jobs were read since then
-	isAhead   bool // the counts could not be stored, so the next pass goes on from them
+	stored    string // the value of the key causes, as far as the counter knows
+	toStore   string // the counts as they were last encoded for a save
+	sinceSave int    // how many jobs were read since toStore was encoded
+	isAhead   bool   // the counts could not be stored, so the next pass continues with them instead of loading
 }
 
 // Begin starts a pass.
@@ -150,7 +150,8 @@ func (c *Counter) Apply(r store.Reply) {
 	c.step = c.nextStep()
 }
 
-// nextStep goes on to the next doubtful chunk.
+// nextStep chooses the next step of the pass: to read the causes of the unread jobs, to save the counts, or to read
+// the ids of the next chunk that may have changed. It returns "" if the pass is over.
 func (c *Counter) nextStep() string {
 	if len(c.unread) > 0 {
 		return "jobs"
@@ -173,6 +174,9 @@ func (c *Counter) nextStep() string {
 	return "ids"
 }
 
+// applyCheck compares the counts with the present state of the set dead. It discards all chunks if dead jobs were
+// edited, and otherwise marks the chunks that may have changed. If jobs have died after the last chunk, it adds a
+// chunk for them.
 func (c *Counter) applyCheck(r store.Reply) {
 	edits, removals, newest, ranks := r.Str(0), r.Int(1), r.List(3), r.List(4)
 	switch {
@@ -203,7 +207,8 @@ func (p position) isBehind(other position) bool {
 	return p.ms() > other.ms() || p.ms() == other.ms() && p.ID > other.ID
 }
 
-// applyIDs keeps the present chunk if it still has the same jobs. Otherwise their causes are read next.
+// applyIDs takes the ids that are now in the range of the present chunk. If they are the jobs that the chunk has
+// counted, the chunk is kept. Otherwise the next steps read the causes of these jobs again.
 func (c *Counter) applyIDs(r store.Reply) {
 	var jobs []position
 	var digest uint64
@@ -221,7 +226,8 @@ func (c *Counter) applyIDs(r store.Reply) {
 	c.dropIfRead()
 }
 
-// canGrow reports that further jobs can die before the end of a chunk, such as in the same millisecond.
+// canGrow reports whether further jobs can still die within the range of a chunk, for example because its last job
+// died in the millisecond in which the pass began.
 func (c *Counter) canGrow(ch *chunk) bool { return ch.Last.ms() >= c.now }
 
 // dropIfRead removes the present chunk once the chunks before it have taken all its jobs.
@@ -231,7 +237,8 @@ func (c *Counter) dropIfRead() {
 	}
 }
 
-// applyJobs adds jobs to the chunk before the present one, or to a new chunk if that is full.
+// applyJobs counts the jobs that were just read. It adds them to the chunk before the present one, or to a new
+// chunk if that chunk is full.
 func (c *Counter) applyJobs(r store.Reply) {
 	texts := map[string]string{}
 	for fields := range slices.Chunk(r, 3) {
@@ -246,7 +253,7 @@ func (c *Counter) applyJobs(r store.Reply) {
 		ch.IsDoubtful = ch.IsDoubtful || c.canGrow(ch)
 		c.sinceSave++
 		h, _, _ := jobdata.ParseBody([]byte(fields.Str(0))) // a job that cannot be read counts too
-		if fields.Str(0) == "" || h.Removed {               // as in listings, an id without a job does not
+		if fields.Str(0) == "" || h.Removed {               // as in listings, an id without a job does not count
 			continue
 		}
 		job := Job{ID: p.ID, Kind: h.Kind, DiedAt: p.ms(), Failures: jobdata.ParseHistory(fields.Str(1)).Failures(), texts: texts}

@@ -9,8 +9,13 @@ import (
 	"strings"
 )
 
+// The counts of one summary are stored in Redis, so that the next summary need not read all dead jobs again.
+// Between two summaries, operators retry and remove some of these jobs. So the counts are stored in chunks, each
+// with its number of jobs and a checksum of their ids. With these two values the next summary finds the chunks that
+// have changed, and reads only those.
+
 const (
-	chunkJobs = 1000
+	chunkJobs = 1000    // the most jobs in a chunk
 	maxStored = 8 << 20 // bytes; only hundreds of thousands of different causes need more
 )
 
@@ -51,11 +56,14 @@ func (c *counts) size() (jobs int) {
 	return jobs
 }
 
-// compare marks the chunks that have changed, or may have. ranks has the number of dead jobs up to the end of each
-// chunk, and removals the number of jobs that were ever retried or deleted.
+// compare marks the chunks that have changed, or may have changed. ranks contains, for each chunk, how many dead
+// jobs Redis now has up to the end of that chunk. removals is the number of dead jobs that were ever retried or
+// deleted.
 //
-// A chunk of the same size can have lost one job and gained another, after the clock of Redis was set back. That is
-// ruled out if the chunks together have shrunk by as many jobs as the queue has counted removals.
+// A chunk whose size has changed must be read again. A chunk of the same size is normally unchanged, but it can
+// have lost one job and gained another after the clock of Redis was set back. The number of removals rules that
+// out. For example, if the queue has counted 3 removals since the last pass, and the chunks together have shrunk by
+// 3 jobs, no other chunk has lost a job. If the two numbers differ, the ids of all chunks must be checked.
 func (c *counts) compare(ranks []int, removals int64) {
 	lost, start := int64(0), 0
 	for i, ch := range c.Chunks {
@@ -76,7 +84,7 @@ func (c *counts) compare(ranks []int, removals int64) {
 	}
 }
 
-// encode returns "" if there is nothing to store.
+// encode returns the value for the key causes, or "" if there is nothing to store.
 func (c *counts) encode() string {
 	if len(c.Chunks) == 0 {
 		return ""
@@ -88,7 +96,7 @@ func (c *counts) encode() string {
 	return out.String()
 }
 
-// decode returns empty counts for a value that is missing or damaged.
+// decode parses the value of the key causes. It returns empty counts for a value that is missing or damaged.
 func decode(stored string) counts {
 	r, err := gzip.NewReader(strings.NewReader(stored))
 	if err != nil {
