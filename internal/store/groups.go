@@ -15,6 +15,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
 )
 
+// A group is the set of a queue's jobs that share a key, such as a tenant. A group can have its own limit, rate and
+// order, so its jobs may wait while the queue has free workers. The scripts enforce these rules, and lua/lanes.lua
+// describes their data. The functions below only read that data, so that an operator or a program can see what each
+// group is doing and why its jobs wait.
+
 // groupsAtOnce is how many groups one call reads.
 const groupsAtOnce = 100
 
@@ -40,7 +45,8 @@ func (c *Store) Groups(ctx context.Context, queue string, names ...string) ([]jo
 	return all, nil
 }
 
-// parseGroup reads one group of a reply of groups.lua.
+// parseGroup parses the record one of a group. r is the whole reply of groups.lua, which also contains the time and
+// the queue's defaults for groups.
 func parseGroup(name string, one, r Reply) jobdata.GroupInfo {
 	now := time.UnixMilli(r.Int(1)).UTC()
 	g := jobdata.GroupInfo{Name: name, State: jobdata.GroupState(one.Str(0)), Waiting: one.Int(1), Active: one.Int(2), Head: one.Str(5), Weight: 1, NoRoom: one.Int(7) == 1}
@@ -72,9 +78,11 @@ func parseGroup(name string, one, r Reply) jobdata.GroupInfo {
 	return g
 }
 
-// GroupPage returns about 100 of the groups that have jobs or settings, sorted by name, and the
-// cursor of the next page. The first cursor and the one after the last page are "". Pages have no
-// order among each other, one may be empty before the end, and a group may be in two.
+// GroupPage lists the groups that have jobs or settings, about 100 at a time, and returns the cursor of the next
+// page. Pass "" for the first page. After the last page, next is "".
+//
+// Each page is sorted by name, but the pages come from a scan of a hash, so there is no order between them. A page
+// may be empty although more pages follow, and a group may appear in two pages.
 func (c *Store) GroupPage(ctx context.Context, queue, cursor string) (page []jobdata.GroupInfo, next string, err error) {
 	at, err := strconv.ParseUint(cmp.Or(cursor, "0"), 10, 64)
 	if err != nil {
@@ -90,7 +98,7 @@ func (c *Store) GroupPage(ctx context.Context, queue, cursor string) (page []job
 			names = append(names, name)
 		}
 	}
-	if len(configured) > 0 { // a group that has a record is listed with that
+	if len(configured) > 0 { // a group that also has a record of jobs is listed when the scan finds that record
 		var records []any
 		records, err = c.Redis.HMGet(ctx, key, configured...).Result()
 		for i, record := range records {
@@ -147,14 +155,15 @@ func (c *Store) BusiestGroup(ctx context.Context, queue string) (name string, ac
 	return name, active, Wrap("read groups", queue, "", err)
 }
 
-// Each lane is a range of laneSize scores in the sorted set waiting. The first lane begins at LanesStart.
+// A lane is the part of a queue that keeps the waiting jobs of one group. Each lane is a range of laneSize scores
+// in the sorted set waiting, and the first lane begins at LanesStart.
 const (
 	LanesStart = 10 << 49
 	laneSize   = 1 << 34
-	noLane     = "33554431999672320" // in the record of a group without a lane
+	noLane     = "33554431999672320" // stands for the lane's number in the record of a group that has no lane
 )
 
-// Unsorted returns how many waiting jobs of a queue no node has sorted into a group.
+// Unsorted returns how many waiting jobs of a queue are not yet sorted into the lane of a group.
 func (c *Store) Unsorted(ctx context.Context, queue string) (int64, error) {
 	pipe := c.Pipeline()
 	n := c.CountWaiting(ctx, pipe, queue)

@@ -11,20 +11,27 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
+// A node that crashes cannot say so, and its jobs would stay active forever. So each node regularly stores Redis's
+// time under its session, which is the identity under which it owns jobs. If this heartbeat stops for too long,
+// another node declares the session dead (MarkDead), and the sweeper recovers its jobs.
+//
+// Every node makes this call all the time, so the call also carries the other things that a node must send or learn
+// regularly: its description, who the sweeper is, whether the node should drain, and whether Redis has lost data.
+
 // Heartbeat is the request with which a node shows that it is alive.
 type Heartbeat struct {
 	Session string
 	All     bool   // return the heartbeats of all sessions
-	Info    []byte // JSON for the nodes hash; nil if unchanged
-	Bye     bool   // the last one: the session ends
+	Info    []byte // the node's description as JSON, for the hash nodes; nil if unchanged
+	Bye     bool   // this is the last heartbeat, and the session ends
 	Drained bool   // the node drains at an operator's request
 	Silent  SilentQuery
 	Marker  Marker
 }
 
-// SilentQuery makes a Heartbeat list the sessions whose last heartbeat is old. Its cost does not grow with
-// the number of live sessions. The reply also lists the eight newest heartbeats and that of the sweeper. It
-// lists all sessions if Redis has lost writes or its clock was set back.
+// SilentQuery makes a Heartbeat list only the sessions whose last heartbeat is old. Unlike a list of all sessions,
+// its cost does not grow with the number of live nodes. The reply also lists the eight newest heartbeats, and the
+// heartbeat of the sweeper. If Redis has lost writes, or its clock was set back, the reply lists all sessions.
 type SilentQuery struct {
 	For      time.Duration // list heartbeats at least this old, by Redis's clock; 0: no query
 	AllUpTo  int           // list all sessions if there are no more than these
@@ -36,9 +43,9 @@ type SilentQuery struct {
 // HeartbeatReply is the reply to a Heartbeat.
 type HeartbeatReply struct {
 	Known  bool             // the nodes hash had this session, before this heartbeat
-	Lock   string           // value of the sweeper lock, "" if nobody holds it
-	Holder string           // session that holds it
-	Pulse  int64            // heartbeat of the holder (Redis ms), 0 if it has none
+	Lock   string           // the value of the sweeper's lock; "" if nobody holds the lock
+	Holder string           // the session that holds the lock
+	Pulse  int64            // the last heartbeat of Holder (Redis ms); 0 if it has none
 	All    map[string]int64 // session -> heartbeat, if requested
 	Drain  bool             // the node must drain; see queue.Client.DrainNodes
 	At     time.Time        // by Redis's clock
@@ -49,8 +56,9 @@ type HeartbeatReply struct {
 	Forgot   bool // the caller's last heartbeat in Redis was not SilentQuery.Previous
 }
 
-// Heartbeat records a heartbeat for a session. ErrGone: the session was declared dead, which
-// is final. ErrFormat: the data belongs to another major version; nothing was done.
+// Heartbeat records a heartbeat for a session. It returns jobdata.ErrGone if the session was declared dead, which
+// cannot be undone. It returns jobdata.ErrFormat, and changes nothing, if the data in Redis belongs to another
+// major version.
 func (c *Store) Heartbeat(ctx context.Context, b Heartbeat) (HeartbeatReply, error) {
 	args := []any{b.Session, Flag(b.All), b.Info, Flag(b.Bye), jobdata.FormatVersion, Flag(b.Drained)}
 	q, silent := b.Silent, int64(0)
@@ -105,14 +113,16 @@ func LockHolder(value string) string {
 // MarkDeadResult is the result of MarkDead.
 type MarkDeadResult string
 
-// Done: the session is now dead. Alive: it has a newer heartbeat. Absent: it does not exist.
+// Done means that the session is now dead. Alive means that it has sent a newer heartbeat, and Absent that it does
+// not exist.
 const (
 	Done   MarkDeadResult = "DONE"
 	Alive  MarkDeadResult = "ALIVE"
 	Absent MarkDeadResult = "ABSENT"
 )
 
-// MarkDead declares a session dead, if its heartbeat is still the one given.
+// MarkDead declares a session dead if its last heartbeat is still beat. So a node stays alive if its heartbeat
+// arrives while the caller is deciding.
 func (c *Store) MarkDead(ctx context.Context, session string, beat int64) (MarkDeadResult, error) {
 	r, err := c.Run(ctx, CondemnScript, jobdata.SharedName, session, beat)
 	if err != nil {
@@ -130,8 +140,8 @@ func (c *Store) LastBeat(ctx context.Context, session string) (int64, bool, erro
 	return int64(v), err == nil, Wrap("read", "", "", err)
 }
 
-// MaxNodeName is the maximum length of a node's name. It leaves room for the suffix that a session id adds
-// to the name: see NodeName.
+// MaxNodeName is the maximum length of a node's name. It leaves room for the suffix that a session id adds to the
+// name: see jobdata.NodeName.
 const MaxNodeName = 80
 
 var notInName = regexp.MustCompile(`[^A-Za-z0-9._-]+`)

@@ -15,19 +15,25 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
 )
 
-// Limits of a search. Redis serves nobody else during a step.
+// Redis stores no field with the state of a job. The state follows from the key that contains the job's id, which
+// is called its place: for example, the hash active or the sorted set dead. The functions below find the place of a
+// job, and the queue of a job of which only the id is known. They also describe places as ranges (Span), which
+// listings and bulk operations read a page at a time. Jobs keep moving during all of these reads, so each function
+// says what it can miss.
+
+// These limits keep each step of a search short, because Redis serves no other client during a step.
 const (
-	SearchJobs    = 500       // of a step
-	SearchBytes   = 256 << 10 // of a step
-	MaxSearchText = 256       // bytes; the worst case of a step grows with it
+	SearchJobs    = 500       // the most jobs that one step reads
+	SearchBytes   = 256 << 10 // the most bytes that one step reads
+	MaxSearchText = 256       // bytes of the text to find; a longer text makes the slowest step slower
 )
 
-// SortedSets are the states that are stored as sorted sets. active is a hash. Most waiting
-// jobs are in the list fifo, which has no lookup by id.
+// SortedSets are the states that are stored as sorted sets. The state active is a hash instead. Most waiting jobs
+// are not in the sorted set waiting but in the list fifo, in which Redis cannot look up an id.
 var SortedSets = []string{"waiting", "delayed", "dead", "completed", "cancelled"}
 
-// Place says where a job is: its state, and its score or token there. The state is empty
-// if the job is nowhere.
+// Place says where a job is. Score is the job's score if its state is stored as a sorted set, and Token is the
+// token of an active job. State is empty if the job was not found.
 type Place struct {
 	State jobdata.State
 	Score float64
@@ -55,7 +61,8 @@ func (c *Store) Lookup(ctx context.Context, pipe Pipe, queue, id string) (a JobL
 	return a
 }
 
-// Place evaluates the replies. A job that has a body and is nowhere else is in fifo.
+// Place returns where the job is, after the pipeline was sent. The list fifo cannot be searched, so a job counts as
+// waiting there if it has a body, is in no other place, and has not left its id in the set gaps.
 func (a JobLookup) Place() Place {
 	if a.token.Err() == nil {
 		return Place{jobdata.Active, 0, a.token.Val()}
@@ -71,7 +78,7 @@ func (a JobLookup) Place() Place {
 	return Place{}
 }
 
-// MaxLookups limits the lookups of a job that keeps moving.
+// MaxLookups is how often a job is looked up at most, if each lookup misses the job because it keeps moving.
 const MaxLookups = 5
 
 // Places locates jobs. A pipeline is not atomic and can miss a job that moves, so Places
@@ -104,6 +111,8 @@ func (c *Store) Places(ctx context.Context, queue string, ids []string) ([]Place
 // WaitingCount holds the pipelined commands that count the waiting jobs of a queue.
 type WaitingCount struct{ ranked, line, gaps *redis.IntCmd }
 
+// CountWaiting adds the commands that count the waiting jobs of a queue to a pipeline. These are the ids in the
+// sorted set waiting and in the list fifo, without the ids of jobs that have left fifo early (gaps).
 func (c *Store) CountWaiting(ctx context.Context, pipe Pipe, queue string) WaitingCount {
 	return WaitingCount{
 		pipe.ZCard(ctx, c.Keys.Of(queue, "waiting")),
@@ -119,8 +128,8 @@ func (b WaitingCount) Err() error { return cmp.Or(b.ranked.Err(), b.line.Err(), 
 // FIFO is the name of the list that holds the waiting jobs of the default priority.
 const FIFO = "fifo"
 
-// Snapshot marks the position of a queue at the start of a bulk operation. Jobs that arrive or
-// return later are skipped. Otherwise a job that keeps dying would be retried forever.
+// Snapshot marks how far a queue had come when a bulk operation started. The operation skips the jobs that arrive
+// or return later. Otherwise a retry of all dead jobs would never end if one of them kept dying again.
 type Snapshot struct {
 	Millis                int64 // by Redis's clock
 	ByTime                bool  // also skip the waiting, active and dead jobs that were enqueued after Millis
@@ -140,9 +149,9 @@ func (c *Store) Snapshot(ctx context.Context, queue string) (b Snapshot, err err
 	return Snapshot{now.Val().UnixMilli(), false, text(3) != "", jobdata.ParseInt(text(0)), jobdata.ParseInt(text(1)), jobdata.ParseInt(text(2))}, nil
 }
 
-// WithReturned returns a snapshot that also covers older jobs that return to the front of their priority
-// after the snapshot was taken. This matters because a node without a handler for a job claims and returns
-// it again and again.
+// WithReturned returns a snapshot that also covers older jobs that return to the front of their priority after the
+// snapshot was taken. A node without a handler for a job claims and returns that job again and again, so an
+// operation would otherwise skip it.
 func (b Snapshot) WithReturned() Snapshot {
 	b.head, b.ByTime = 1<<47, true
 	return b
@@ -168,8 +177,8 @@ func WholeState(s jobdata.State) []Span {
 // spans of waiting, so a walk must visit it last. Its scores do not show when a job arrived.
 var AllLanes = Span{"waiting", fmt.Sprint(int64(LanesStart)), "+inf"}
 
-// fromFIFO is where the scores begin that jobs of fifo get if a claim passes over them, or if they find
-// no room in a lane. See rank_unsorted in lua/transitions.lua.
+// fromFIFO is the start of a range of scores in the sorted set waiting. A job of the list fifo moves to that range
+// if a claim skips it, or if it finds no room in a lane. See rank_unsorted in lua/transitions.lua.
 const fromFIFO int64 = defaultClass<<49 + 1<<48 + 1<<47
 
 // PurgeSpans is like Spans, but for purge.lua. It adds the span of the jobs that have moved from fifo to
@@ -182,8 +191,9 @@ func (b Snapshot) PurgeSpans(s jobdata.State) []Span {
 	return slices.Insert(spans, len(spans)-1, Span{"waiting", fmt.Sprint(fromFIFO), fmt.Sprint(fromFIFO + b.lined - 1)})
 }
 
-// Spans returns the ranges that held jobs at the time of the snapshot, as far as scores show
-// that. Each priority class of waiting has its own range; see rank in lua/prelude.lua.
+// Spans returns the ranges of a state that contained jobs when the snapshot was taken. Where the scores do not show
+// when a job arrived, it returns the whole range. Each priority class of waiting has its own range: see rank in
+// lua/prelude.lua.
 func (b Snapshot) Spans(s jobdata.State) []Span {
 	switch s {
 	case jobdata.Waiting:
@@ -246,14 +256,16 @@ func (c *Store) findQueues(ctx context.Context, ids []string) ([][]string, error
 	return homes, away.OrNil()
 }
 
-// reservedLast sorts the queues of an id. A job that has moved leaves its id reserved in its old queue.
+// reservedLast sorts the queues that know an id, so that the queues that really contain the job come first. A job
+// that was moved leaves its id reserved in its old queue.
 func (c *Store) reservedLast(ctx context.Context, queues []string, id string) []string {
 	if len(queues) < 2 {
 		return queues
 	}
 	var stored, reserved []string
 	for _, q := range queues {
-		if h, err := c.Headers(ctx, q, []any{id}); err == nil && h[0].Removed { // the caller meets an error too
+		// after an error, the caller's own call fails too
+		if h, err := c.Headers(ctx, q, []any{id}); err == nil && h[0].Removed {
 			reserved = append(reserved, q)
 		} else {
 			stored = append(stored, q)
@@ -262,11 +274,11 @@ func (c *Store) reservedLast(ctx context.Context, queues []string, id string) []
 	return append(stored, reserved...)
 }
 
-// ActiveJob is one id in active.
+// ActiveJob is an entry of the hash active: a job, the token of its attempt, and the session in that token.
 type ActiveJob struct{ ID, Token, Session string }
 
-// ActiveJobs walks the active jobs of a queue. An id that moves meanwhile may be
-// seen twice or not at all; one that stays is seen.
+// ActiveJobs yields the active jobs of a queue. A job that stays active during the whole scan is yielded. A job
+// that starts or ends meanwhile may be yielded twice or not at all.
 func (c *Store) ActiveJobs(ctx context.Context, queue string) iter.Seq2[ActiveJob, error] {
 	return func(yield func(ActiveJob, error) bool) {
 		for cursor := uint64(0); ; {
@@ -291,7 +303,8 @@ func (c *Store) ActiveJobs(ctx context.Context, queue string) iter.Seq2[ActiveJo
 
 func IsNil(err error) bool { return errors.Is(err, redis.Nil) }
 
-// Keyholders returns the id of the job that holds each key in a queue, or "".
+// Keyholders returns, for each unique key, the id of the job that holds the key in a queue, or "" if the key is
+// free.
 func (c *Store) Keyholders(ctx context.Context, queue string, keys []jobdata.UniqueKey) ([]string, error) {
 	hashes := make([]any, len(keys))
 	for i, key := range keys {

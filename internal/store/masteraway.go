@@ -10,6 +10,10 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
+// On a Redis Cluster, each queue is stored on one master. If one master is down, the queues on the other masters
+// still work, and an operator needs to see them more than ever. So a call that reads many queues does not fail as a
+// whole. It returns what it could read, together with an AwayError that names the missing queues.
+
 // AwayError accompanies a partial result. It lists the queues that are missing because their master in a
 // Redis Cluster is unreachable or busy.
 type AwayError struct {

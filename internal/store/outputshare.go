@@ -14,29 +14,29 @@ import (
 // first lines are sent at once, and all lines that come while that call is on its way go in the next call. No
 // timer delays a job that writes alone.
 
-// longestOutputTurn is how long a call waits for the call before it. A call that hangs on a broken connection
-// must not hold up the output of the whole queue.
+// longestOutputTurn is how long a call waits at most for the reply to the call before it. The wait is limited,
+// because a call that hangs on a broken connection must not hold up the output of the whole queue.
 const longestOutputTurn = 50 * time.Millisecond
 
 // sharedOutput is one call of WriteOutput with the text of several jobs.
 type sharedOutput struct {
 	writes []OutputWrite
 	bytes  int
-	isSent bool // it takes no more text
+	isSent bool // the call is on its way, so no more text can be added
 
 	done chan struct{} // closed when acks and err are set
 	acks []Ack
 	err  error
 }
 
-// outputShares has the newest unanswered call of each queue.
+// outputShares contains the newest unanswered call of each queue.
 type outputShares struct {
-	mu     sync.Mutex // also for writes, bytes and isSent of the calls
+	mu     sync.Mutex // also guards the fields writes, bytes and isSent of the calls
 	newest map[string]*sharedOutput
 }
 
-// WriteSharedOutput is WriteOutput for the pieces of one attempt, and returns the answer to the first piece. It returns
-// within joboutput.LastSendWait.
+// WriteSharedOutput is like WriteOutput for the pieces of one attempt, but sends them in one call with the output
+// of other jobs. It returns Redis's answer to the first piece, within joboutput.LastSendWait.
 func (c *Store) WriteSharedOutput(queue string, writes []OutputWrite) (Ack, error) {
 	bytes := 0
 	for _, w := range writes {
@@ -76,7 +76,8 @@ func (c *Store) sendShared(queue string, call, before *sharedOutput) {
 		case <-time.After(longestOutputTurn):
 		}
 	}
-	// Jobs that were claimed together are about to write too, so wait as long as yielding the processor brings more text.
+	// Jobs that were claimed together are probably about to write too. So let other goroutines run, and repeat that
+	// for as long as they add more text.
 	shares := &c.outputShares
 	for pieces, isSent := 0, false; !isSent; {
 		runtime.Gosched()

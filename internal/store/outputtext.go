@@ -9,38 +9,41 @@ import (
 	"github.com/kelpiehq/kelpie/internal/rules/joboutput"
 )
 
-// The hash output has the text that a job has written (format 1.8):
+// A job can write text while it runs, its output, and a user can follow that text like a growing file. The writer
+// and the follower may be on different machines, so the text goes through Redis. A long text loses its middle,
+// which is called the cut. The hash output of a queue has these fields for each job (format 1.8):
 //
 //	<id>           <enqueued ms> <token> <size> <start of the cut> <end of the cut> <h a handler, p a program>[ r]
 //	<id> <number>  the 1,000 bytes from number * 1,000 on
 //
-// Blocks inside the cut are deleted. A text of an earlier attempt or of an earlier job with the same
-// id counts as none. The field outputs of meta tells the exchange that the queue has such texts.
-// Older releases delete a job and leave its text, which lua/trim.lua then finds.
+// Blocks inside the cut are deleted. A text is ignored if it belongs to an earlier attempt, or to an earlier job
+// with the same id. The field outputs of meta tells the exchange script that the queue has such texts. If an older
+// release deletes a job and leaves its text, lua/trim.lua finds that text.
 //
-// Format 1.9 adds the r, which says that the sweeper has deleted the text to make room. The cut then covers
-// the whole text. The sorted set texts lists the jobs that have a text: see lua/trimoutput.lua.
+// The r (format 1.9) says that the sweeper has deleted the text to make room. The cut then covers the whole text.
+// The sorted set texts lists the jobs that have a text: see lua/trimoutput.lua.
 //
-// Format 1.10 lets a text go on across a wait or a yield. Suppose that attempt 71 writes 500 bytes and waits for a
-// signal. The exchange then adds the mark w to the field. When attempt 95 writes at its offset 0, the text is
-// stored at the offset 500, the mark goes, and the field ends with "71 500": the first fence, by which followers
-// know the text, and the offset at which the current attempt began. If attempt 95 fails, the text has no w, so
-// the next attempt begins a new text.
+// A text continues across a wait or a yield (format 1.10). Suppose that the attempt with the fence 71 writes 500
+// bytes and waits for a signal. The exchange script then adds the mark w to the field. When attempt 95 writes at
+// its offset 0, the text is stored at the offset 500, and the mark is removed. The field then ends with "71 500":
+// the first fence, by which followers recognize the text, and the offset at which the current attempt began. If
+// attempt 95 fails, the text has no w, so the next attempt begins a new text.
 
 // OutputWrite is a piece of the output of an attempt.
 type OutputWrite struct {
 	ID, Token string
-	IsProgram bool // a caller that may only enqueue cannot read such an output
+	IsProgram bool // a program wrote the text, so a caller that may only enqueue cannot read it
 	joboutput.Piece
 
 	Enqueued int64 // when the job was enqueued, in ms. With 0 Redis must read the job's whole body to find it.
 }
 
-// outputCalls is how many calls of WriteOutput a Store makes at a time. Fetches need the other connections.
+// outputCalls is how many calls of WriteOutput a Store makes at a time. The limit leaves the other connections free
+// for fetching jobs.
 const outputCalls = 4
 
-// WriteOutput stores pieces in their order, and answers as Report does. A repeat is safe. It works on a
-// full Redis, which keeps only the size of the text.
+// WriteOutput stores pieces of output in their order. It returns an Ack for each piece, with the same meaning as in
+// Report. A repeat is safe. The call also succeeds on a full Redis, which then stores only the size of the text.
 func (c *Store) WriteOutput(ctx context.Context, queue string, writes []OutputWrite) ([]Ack, error) {
 	select {
 	case c.outputCalls <- struct{}{}:
@@ -60,11 +63,11 @@ func (c *Store) WriteOutput(ctx context.Context, queue string, writes []OutputWr
 	})
 }
 
-// OutputQuery says how far a reader has come. The zero value asks for all.
+// OutputQuery says how much of a job's output a reader has already seen. The zero value asks for all of it.
 type OutputQuery struct {
-	Fence      int64 // of the text that it has read
-	From       int64
-	NoPrograms bool // the output of a program counts as none
+	Fence      int64 // OutputText.Fence of the text that the reader has seen
+	From       int64 // the offset up to which it has seen that text
+	NoPrograms bool  // treat the output of a program as if there were none
 }
 
 // OutputText is the state of a job, and its output.
@@ -72,9 +75,10 @@ type OutputText struct {
 	State  jobdata.State
 	Header jobdata.Header
 	Fence  int64 // of the attempt that began the text; 0 if no attempt is known
-	From   int64 // that of the query, or 0 if that has another fence
+	From   int64 // the query's From, or 0 if the query was about a text with another fence
 
-	// Pieces has up to two. One that begins behind From or the piece before it follows a cut, and may be empty.
+	// Pieces contains the new text, in up to two pieces. If a piece begins later than From, or later than the end
+	// of the piece before it, the text in between was cut. A piece after a cut may be empty.
 	Pieces []joboutput.Piece
 
 	IsDeleted bool // the sweeper has deleted the text to make room, so the cut covers all of it
@@ -87,15 +91,17 @@ func (o OutputText) HasEnded() bool {
 	return o.State == jobdata.Completed || o.State == jobdata.Dead || o.State == jobdata.Cancelled
 }
 
-// IsNews reports whether o tells the reader of q anything new.
+// IsNews reports whether o contains anything new for the reader that sent q: more text, the end of the job, or the
+// start of a new text.
 func (o OutputText) IsNews(q OutputQuery) bool {
 	return len(o.Pieces) > 0 || o.HasEnded() || o.Fence != q.Fence && q.From > 0
 }
 
-// ErrOnlyID is ErrNoJob for a job that has ended, and of which only the id is left.
+// ErrOnlyID is the jobdata.ErrNoJob for a job that has completed, and of which Redis keeps only the id.
 var ErrOnlyID = fmt.Errorf("%w: it has ended, and only its id is left", jobdata.ErrNoJob)
 
-// ReadOutput returns ErrNoJob if the queue lacks the job. It splits no character.
+// ReadOutput returns the state of a job, and the part of its output that q asks for. A piece never begins or ends
+// inside a UTF-8 character. If the job is not in the queue, ReadOutput returns jobdata.ErrNoJob.
 func (c *Store) ReadOutput(ctx context.Context, queue, id string, q OutputQuery) (OutputText, error) {
 	r, err := RepeatRead(ctx, c, func() (Reply, error) {
 		return c.Run(ctx, ReadOutputScript, queue, id, q.Fence, q.From, Flag(!q.NoPrograms))
@@ -126,7 +132,7 @@ func (c *Store) ReadOutput(ctx context.Context, queue, id string, q OutputQuery)
 	return o, nil
 }
 
-// OutputPart is what a follower gets. queue.OutputPart describes the fields.
+// OutputPart is one update for a reader that follows a job's output. queue.OutputPart describes the fields.
 type OutputPart struct {
 	Text    string `json:"text"`
 	Skipped int64  `json:"skipped"`
@@ -142,7 +148,8 @@ func (p OutputPart) Show(d *joboutput.Display) string {
 	return d.Part(p.Skipped, p.Text)
 }
 
-// Parts returns the answer to a query as parts, and moves the query behind them.
+// Parts converts o, the answer to the query q, into parts for a follower. It advances q, so that the next read
+// continues after these parts.
 func (o OutputText) Parts(q *OutputQuery) (parts []OutputPart) {
 	isRestart := o.Fence != q.Fence && q.From > 0
 	q.Fence, q.From = o.Fence, o.From
@@ -170,11 +177,12 @@ type TrimmedOutput struct {
 	More    bool  // the call has reached its limit before it could make room
 	Deleted int   // jobs whose output was deleted to make room
 	IsShort bool  // the server of the queue used over half of its memory when the call began
-	First   int64 // when (ms) the job expires whose output would be deleted next; 0 if there is none
+	First   int64 // when the next job in line to lose its output expires (ms); 0 if there is none
 }
 
-// TrimOutput deletes a bounded amount of output: of jobs without a retention once KeepOutputFor is over,
-// and, while Redis is short of memory, of completed jobs that expire by a time (ms). With the time 0 it
+// TrimOutput deletes a bounded amount of output. It deletes the output of jobs without a retention once
+// jobdata.KeepOutputFor has passed since their end. While Redis is short of memory, it also deletes the output of
+// completed jobs that expire by the time expiringBy (ms). If expiringBy is 0, it deletes nothing to make room, and
 // only reports whether memory is short.
 func (c *Store) TrimOutput(ctx context.Context, queue string, expiringBy int64) (TrimmedOutput, error) {
 	r, err := c.Run(ctx, TrimOutputScript, queue, expiringBy)

@@ -11,10 +11,15 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
 )
 
+// A user who follows a job's output wants to see each new line soon, and a node can serve many such followers. If
+// each of them read its job 20 times a second, that would be a heavy load on Redis. So one goroutine checks all
+// followed jobs every 50 ms with one pipeline, which reads only a short version text for each job. A follower reads
+// the output itself when that version has changed.
+
 const watchOutputEvery = 50 * time.Millisecond
 
-// outputWatches are the followers of a Store. One goroutine looks at all their jobs with one pipeline,
-// and only while there are any.
+// outputWatches contains the followers of a Store. The goroutine that checks their jobs runs only while there are
+// followers.
 type outputWatches struct {
 	mu  sync.Mutex
 	all map[*outputWatch]bool // nil while the goroutine does not run
@@ -25,8 +30,8 @@ type outputWatch struct {
 	changed            func()
 }
 
-// WatchOutput calls changed when a job no longer has the output or the attempt of last, until stop
-// is called. changed must not block.
+// WatchOutput calls changed when the output or the attempt of a job differs from last. It does so at each check,
+// until stop is called. changed must not block.
 func (c *Store) WatchOutput(queue, id string, last OutputText, changed func()) (stop func()) {
 	w, watch := &c.watches, &outputWatch{queue, id, last.version, changed}
 	w.mu.Lock()
@@ -53,7 +58,8 @@ func (c *Store) watchOutputs() {
 	}
 }
 
-// byQueue returns the watches. If there are none, the goroutine must end.
+// byQueue returns the watches by queue. If there are none, it records that the goroutine has ended, so the
+// goroutine must return.
 func (w *outputWatches) byQueue() map[string][]*outputWatch {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -67,7 +73,8 @@ func (w *outputWatches) byQueue() map[string][]*outputWatch {
 	return byQueue
 }
 
-// lookAtOutputs ignores errors: each follower also reads its job from time to time.
+// lookAtOutputs checks each watched job once. It ignores errors, because each follower also reads its job from time
+// to time.
 func (c *Store) lookAtOutputs(byQueue map[string][]*outputWatch) {
 	ctx, cancel := context.WithTimeout(sentinel.Unconfirmed(context.Background()), time.Second)
 	defer cancel()

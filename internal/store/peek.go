@@ -7,12 +7,16 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
+// A list of jobs shows the kind, the errors and perhaps the first bytes of each payload. The header of a job and
+// its payload are one value in Redis, so a plain read of 100 large jobs would send all their payloads over the
+// network. lua/peek.lua cuts them inside Redis, and returns only the small parts.
+
 // Peeked is what a list shows of a job. It has at most the start of the payload.
 type Peeked struct {
 	Header       string // the first line of the stored body, without its newline
 	PayloadSize  int64  // in bytes; negative if the job does not exist
 	PayloadStart string
-	History      string // its failed attempts: see ParseHistory
+	History      string // its failed attempts: see jobdata.ParseHistory
 	LogHead      string // the first line of its stored log, which names the attempt that wrote it
 }
 

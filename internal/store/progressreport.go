@@ -8,12 +8,17 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
+// While a job runs, its handler can report progress and write log lines, which operators see before the job has
+// ended. The heartbeat of a pull worker is stored in the same way. Each report carries the token of its attempt, so
+// an attempt that has lost its job cannot overwrite the progress of the next attempt. The answer (Ack) also tells
+// the attempt whether it still owns the job, and whether somebody has cancelled the job.
+
 // Report is an update from a running attempt: its progress, new log lines and the worker that holds it.
 type Report struct {
 	ID, Token string
-	Progress  *jobdata.Progress // nil keeps the last one
+	Progress  *jobdata.Progress // nil keeps the stored progress
 	Log       []string          // lines to add
-	Worker    string            // the pull worker that holds the job; "" keeps the last one
+	Worker    string            // the pull worker that holds the job; "" keeps the stored name
 	Terms     *LeaseTerms       // only with Worker; they let another node take over the lease
 
 	// Logged counts all lines that the attempt has logged, so that Redis adds no line twice when a report is
@@ -24,9 +29,9 @@ type Report struct {
 // reportBatch is how many reports one call of the script takes.
 const reportBatch = 100
 
-// Report stores progress and log lines, and notes the time for each token. It works on a full
-// Redis. It returns AckSettled if the token holds its job, AckCancelled if the job is also marked
-// to be cancelled, and AckStale if nothing was stored.
+// Report stores progress and log lines, and notes the time of each report. It works on a full Redis. It returns an
+// Ack for each report: AckSettled if the attempt still owns its job, AckCancelled if it does but somebody has
+// cancelled the job, and AckStale if it does not, so that nothing was stored.
 func (c *Store) Report(ctx context.Context, queue string, reports []Report) ([]Ack, error) {
 	return c.runForAcks(ctx, ReportScript, "report", queue, len(reports), func(args []any, i int) []any {
 		r, progress := reports[i], ""
@@ -37,7 +42,8 @@ func (c *Store) Report(ctx context.Context, queue string, reports []Report) ([]A
 	})
 }
 
-// runForAcks calls a script until it has answered each of n entries. addArgs appends the arguments of one.
+// runForAcks sends n entries to a script in batches, and returns the script's Ack for each entry. If the script
+// answers only the first entries of a batch, the others are sent again. addArgs appends the arguments of one entry.
 func (c *Store) runForAcks(ctx context.Context, s *Script, op, queue string, n int, addArgs func([]any, int) []any) (acks []Ack, _ error) {
 	for len(acks) < n {
 		var args []any
@@ -70,12 +76,12 @@ func (c *Store) SinceReport(ctx context.Context, queue, id, token string) (age t
 	return 0, false, nil
 }
 
-// Ack is the answer of Redis to one result.
+// Ack is Redis's answer to something that an attempt has sent, such as its result or a Report.
 type Ack byte
 
-// AckSettled: the result was applied. AckCancelled: it was accepted, but the job ended as
-// cancelled, whatever the outcome. AckStale: another attempt has the job, or the job has
-// ended.
+// AckSettled means that Redis has applied what the attempt sent. AckCancelled means that Redis has accepted it, but
+// the job ends as cancelled, whatever the outcome of the attempt. AckStale means that Redis has ignored it, because
+// another attempt owns the job or the job has ended.
 const (
 	AckSettled   Ack = 'O'
 	AckCancelled Ack = 'X'

@@ -7,7 +7,12 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
-// PulledFor is how long nodes leave a kind to pull workers after the last one asked for it.
+// A pull worker is a program that gets its jobs from a node over HTTP, as Python and TypeScript workers do. It
+// polls only one node at a time. Another node that meets a job of its kind has no handler for that job, and could
+// conclude that nobody runs the kind. So the polled node leaves a mark in Redis for each such kind, which expires
+// 10 minutes after the last poll.
+
+// PulledFor is how long nodes leave a kind to pull workers after a pull worker has last asked for that kind.
 const PulledFor = 10 * time.Minute
 
 // MarkPulled registers a queue and tells all nodes that pull workers take these kinds from it.
@@ -29,7 +34,9 @@ func (c *Store) IsPulled(ctx context.Context, queue, kind string) (bool, error) 
 // HeldJob names the attempt that a pull worker holds.
 type HeldJob struct{ Queue, ID, Token string }
 
-// IsStillSuspect reports whether the attempt j of a suspect job is still active and has saved no new value.
+// IsStillSuspect reports whether the attempt j of a suspect job is still active and has saved no new value. A
+// suspect is a job that may have caused earlier crashes. A new value shows that the job advances, which clears the
+// suspicion.
 func (c *Store) IsStillSuspect(ctx context.Context, j HeldJob) (bool, error) {
 	pipe := c.Pipeline()
 	token, text := pipe.HGet(ctx, c.Keys.Of(j.Queue, "active"), j.ID), pipe.HGet(ctx, c.Keys.Of(j.Queue, "saved"), j.ID)

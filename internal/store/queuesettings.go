@@ -10,6 +10,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
+// A queue has seven settings, such as its rate and its capacity. Users can give each of them in Go, in a flag, in
+// the configuration file, through the HTTP API and in the dashboard. So that all these ways accept the same values,
+// the table Settings describes each setting once, and its methods parse, check, store and print the values.
+
 // Limits contains values for the settings of a queue. Each limit applies to all nodes together. A nil field gives
 // no value for that setting. A pointer to zero means no limit, except where a field says otherwise.
 type Limits struct {
@@ -25,19 +29,21 @@ type Limits struct {
 	Retention *time.Duration
 }
 
-// Setting describes one setting of a queue. Its value has two forms: the text that users write,
-// and the one in the queue's meta, where "0" stands for a missing field.
+// Setting describes one setting of a queue. A value has two forms: the text that users write, such as "12h", and
+// the stored form in the queue's hash meta, such as "43200000". In the stored form, "0" means that the field is
+// missing.
 type Setting struct {
-	Name  string // in meta, in JSON and in the configuration file
-	Flag  string // of "kelpie queues limit"; "" for the setting that is its positional argument
-	Label string // in messages and the audit log
+	Name  string // the name in meta, in JSON and in the configuration file
+	Flag  string // the flag of "kelpie queues limit"; "" for the setting that is its positional argument
+	Label string // the name in messages and in the audit log
 	Help  string
 
 	// HasFixedColumn says that "kelpie queues" always shows the setting. Any other setting gets a column
 	// only when some queue has it.
 	HasFixedColumn bool
 
-	// fields returns a **int and an *int64, or a **T and a *T of a Rate or a time.Duration.
+	// fields returns pointers to the setting's field in a Limits (wanted) and in a QueueInfo (effective). For a
+	// number they are a **int and an *int64. For a Rate or a time.Duration they are a **T and a *T.
 	fields func(*Limits, *QueueInfo) (wanted, effective any)
 }
 
@@ -136,8 +142,8 @@ func (s Setting) Parse(l *Limits, text string) (err error) {
 	return err
 }
 
-// Encode checks the value that l has for this setting, and returns its form in meta, or "" if l
-// has none.
+// Encode checks the value that l contains for this setting, and returns its stored form. It returns "" if l
+// contains no value for the setting.
 func (s Setting) Encode(l Limits) (string, error) {
 	switch wanted, _ := s.fields(&l, &QueueInfo{}); field := wanted.(type) {
 	case **jobdata.Rate:
@@ -183,7 +189,7 @@ func (s Setting) Text(l Limits) string {
 	return ""
 }
 
-// Of returns the effective value in a queue, as users write it.
+// Of returns the value of this setting that is in effect in a queue, as users write it.
 func (s Setting) Of(q QueueInfo) string {
 	_, effective := s.fields(&Limits{}, &q)
 	switch field := effective.(type) {

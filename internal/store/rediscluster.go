@@ -14,6 +14,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
 )
 
+// On a Redis Cluster the queues are spread over several masters, and each master has its own clock, memory,
+// settings and users. A question such as "what time is it?" or "does Redis evict keys?" then has several answers.
+// The functions below ask the master of one queue, or ask all masters and keep the worst answer. They also work
+// with a single Redis, so most callers need not know the difference.
+
 // ClockOf returns the clock of the server that has a queue.
 func (c *Store) ClockOf(queue string) *ServerClock {
 	if c.Cluster == nil {
@@ -30,7 +35,7 @@ func (c *Store) ClockOf(queue string) *ServerClock {
 // PipelineOf returns a pipeline that can send commands without a key, such as INFO, to the server that has a
 // queue. On a cluster, the commands next to them in the pipeline must use keys of that queue.
 func (c *Store) PipelineOf(ctx context.Context, queue string) (Pipe, error) {
-	if cluster, ok := c.Redis.(*redis.ClusterClient); ok { // a program has brought its own
+	if cluster, ok := c.Redis.(*redis.ClusterClient); ok { // a go-redis client that the user's program has supplied
 		master, err := cluster.MasterForKey(ctx, queue)
 		if err != nil {
 			return nil, NotSent(err)
@@ -40,7 +45,8 @@ func (c *Store) PipelineOf(ctx context.Context, queue string) (Pipe, error) {
 	return c.Pipeline(), nil
 }
 
-// IsMasterAway reports an error of a cluster that may affect only the queues of one master.
+// IsMasterAway reports whether err says that a master of a cluster is unreachable or busy. The queues on the other
+// masters may then still work.
 func (c *Store) IsMasterAway(err error) bool {
 	return c.Cluster != nil && (errors.Is(err, jobdata.ErrUnreachable) || errors.Is(err, jobdata.ErrBusy))
 }
@@ -115,11 +121,13 @@ func OnMasters[T any](ctx context.Context, c *Store, ask func(*Store) (T, error)
 	return all, WrapError("ask Redis", err)
 }
 
-// worstOfMasters merges the answers of the masters. It leaves out those that are away or have just
-// been replaced, unless all are.
+// worstOfMasters asks each master of a cluster, and combines the answers with merge. It leaves out a master that is
+// unreachable or busy, or that is read-only because a failover has just replaced it. If that leaves no master, it
+// returns the error of one of them. Any other error of a master fails the whole call.
 func worstOfMasters[T any](ctx context.Context, c *Store, ask func(*Store, context.Context) (T, error), merge func(a, b T) T) (worst T, err error) {
 	all, err := OnMasters(ctx, c, func(master *Store) (T, error) {
-		ctx, cancel := context.WithTimeout(ctx, c.Cluster.CheckTimeout()) // the caller needs time for more if one does not answer
+		// a silent master must not use up all of the caller's time
+		ctx, cancel := context.WithTimeout(ctx, c.Cluster.CheckTimeout())
 		defer cancel()
 		return ask(master, ctx)
 	})
@@ -149,7 +157,8 @@ func (c *Store) checkMasters(ctx context.Context, check func(*Store, context.Con
 	return err
 }
 
-// oneQueuePerMaster makes up names of queues, so that each master has one.
+// oneQueuePerMaster invents one queue name for each master, such that the keys of that name are on that master. A
+// caller can then reach each master by using such a key.
 func (c *Store) oneQueuePerMaster(ctx context.Context) (names []string, err error) {
 	if c.Cluster == nil {
 		return []string{jobdata.DefaultQueue}, nil
@@ -167,7 +176,8 @@ func (c *Store) oneQueuePerMaster(ctx context.Context) (names []string, err erro
 // fullness is the share of maxmemory that is used.
 func (s Server) fullness() float64 { return float64(s.Bytes) / float64(cmp.Or(s.MaxBytes, 1<<62)) }
 
-// worse returns the riskier of each property of two masters.
+// worse combines the descriptions of two masters. For each property it keeps the value that puts jobs at greater
+// risk.
 func (s Server) worse(o Server) Server {
 	if o.TooOld() || o.IgnoresReplicas() && !s.TooOld() {
 		s.Engine, s.Version = o.Engine, o.Version
@@ -181,7 +191,7 @@ func (s Server) worse(o Server) Server {
 	if o.fullness() > s.fullness() {
 		s.Bytes, s.MaxBytes = o.Bytes, o.MaxBytes
 	}
-	s.Fsync = max(s.Fsync, o.Fsync) // always, everysec, no
+	s.Fsync = max(s.Fsync, o.Fsync) // the alphabetical order is also the order of risk: always, everysec, no
 	switch {                        // snapshots matter only on a master without an append-only file
 	case s.AOF == o.AOF:
 		s.RDB = s.RDB && o.RDB

@@ -11,9 +11,13 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
 )
 
-// IsMoving reports whether err comes from a failover or a slot migration, and so ends once the data have a
-// master again. A cluster says so in its error. If the client confirms replies (Sentinel.Confirms), every
-// outage counts as a failover.
+// A short outage of Redis, such as a failover, should not fail a user's call. Package sender repeats enqueues and
+// other numbered commands for that reason. The functions below do the same for reads, and for writes that are safe
+// to repeat. They pause between the tries, from 50 ms up to a second, and give up after Store.Patience.
+
+// IsMoving reports whether err comes from a failover or from the migration of a hash slot, so that it will pass
+// once the data has a master again. A Redis Cluster says so in its error. If the client waits for replicas to
+// confirm each reply (Sentinel.Confirms), every outage counts as a failover.
 func (c *Store) IsMoving(err error) bool {
 	if err == nil || !c.Sentinel.Confirms() {
 		return errors.As(err, new(*rediscluster.AgainError))
@@ -45,8 +49,8 @@ func (c *Store) Repeat(ctx context.Context, call func() error) error {
 	return err
 }
 
-// IsLate reports that a call had a connection, but no reply in time. On a new connection that may be
-// the reply to the TLS handshake.
+// IsLate reports whether a call had a connection, but got no reply in time. On a new connection, the missing reply
+// may be the reply to the TLS handshake.
 func IsLate(err error) bool {
 	if errors.As(err, new(*HandshakeError)) {
 		return errors.Is(err, context.DeadlineExceeded)

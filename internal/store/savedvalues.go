@@ -13,6 +13,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
+// A long job can save values, so that its next attempt resumes where the last one stopped. It can also wait for a
+// signal, which is a named value that another program sends to the job, such as an approval. The calls below store
+// and read both. Only the attempt that owns the job may save, so a worker that has lost its job cannot overwrite
+// newer values. internal/jobdata/savedvalues.go describes the stored form.
+
 // saveRefusals and signalRefusals map the letters with which save.lua and signal.lua refuse a value to errors.
 var (
 	saveRefusals = map[string]error{
@@ -47,8 +52,8 @@ func (c *Store) Save(ctx context.Context, queue, id, token string, number int64,
 	return c.saveValue(ctx, queue, id, token, number, name, value)
 }
 
-// SaveWithoutRenewal is like Save, but keeps the time of the last write. So it does not start the
-// timeout of a pull worker's job again: see RenewedAt.
+// SaveWithoutRenewal is like Save, but keeps the time of the last write. So it does not start the timeout of a pull
+// worker's job again: see jobrun.RenewedAt.
 func (c *Store) SaveWithoutRenewal(ctx context.Context, queue, id, token string, number int64, name string, value []byte) (isNew bool, _ Ack, _ error) {
 	return c.saveValue(ctx, queue, id, token, number, name, value, "keeps_time")
 }

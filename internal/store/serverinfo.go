@@ -13,6 +13,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
 )
 
+// Jobs are only as safe as the Redis that stores them. A Redis without an append-only file loses jobs when it
+// restarts, and a Redis that evicts keys deletes jobs when it is full. Neither causes an error that Kelpie could
+// see at that moment. So the code below reads the version and the settings of the server beforehand, and turns each
+// risk into a warning that says what to change.
+
 // Server describes a Redis server: its version, and the settings that decide whether jobs can be lost.
 type Server struct {
 	Engine   string // "redis", "valkey" or "miniredis" (the embedded store)
@@ -124,9 +129,9 @@ func (s Server) Warnings() []string {
 	return w
 }
 
-// Server inspects the Redis server. It returns the result even with ErrReadOnly (a replica) or
-// ErrCluster (a server of a cluster without a cluster address). For a cluster it returns the
-// worst value that a master has for each property.
+// Server reads the version and the settings of the Redis server. The result is valid even if the error is
+// jobdata.ErrReadOnly, because the server is a replica, or jobdata.ErrCluster, because it belongs to a cluster but
+// was not given as a cluster address. For a cluster, each property has the worst value of any master.
 func (c *Store) Server(ctx context.Context) (Server, error) {
 	if c.Cluster != nil {
 		return worstOfMasters(ctx, c, (*Store).Server, Server.worse)
@@ -205,8 +210,8 @@ func parseInfo(text string) map[string]string {
 	return fields
 }
 
-// ServerOf reads INFO. miniredis answers with clients and stats only, so no
-// version means miniredis.
+// ServerOf describes a server from the fields of its reply to INFO. A reply without a version comes from miniredis,
+// which reports only its clients and statistics.
 func ServerOf(f map[string]string) Server {
 	s := Server{
 		Engine: "redis", Version: f["redis_version"], Role: f["role"], Cluster: f["cluster_enabled"] == "1",
@@ -244,7 +249,8 @@ func (s Server) TooOld() bool { return s.below(6, 2, 0) }
 // it has fewer replicas than min-replicas-to-write requires, so a failover can lose jobs.
 func (s Server) IgnoresReplicas() bool { return s.below(6, 2, 7) }
 
-// below compares all three numbers. Each Valkey is newer.
+// below reports whether the server is a Redis whose version is lower than want, which is major, minor and patch. It
+// returns false for Valkey, because every Valkey is newer than the versions that matter here.
 func (s Server) below(want ...int) bool {
 	if s.Engine != "redis" {
 		return false

@@ -7,15 +7,20 @@ import (
 	"time"
 )
 
+// A problem is something that needs a person, as "kelpie top" and the dashboard show it. An operator who already
+// knows of a problem can silence it for some time. The silences are stored in Redis, so that they hold for all
+// nodes and all operators.
+
 // Silence hides a problem for some time.
 type Silence struct {
-	Key   string    `json:"key"` // of the problem: the rule that reports it, and its subject
+	Key   string    `json:"key"` // identifies the problem: the rule that reports it, and its subject
 	Who   string    `json:"who"`
 	Until time.Time `json:"until"` // by Redis's clock
 }
 
-// Silence hides the problem with this key for d, in the name of Actor(ctx). With 0 it shows
-// the problem again. It also deletes silences that are over. The caller writes the audit log.
+// Silence hides the problem with this key for the duration d, in the name of Actor(ctx). If d is 0, it shows the
+// problem again. It also deletes the silences that have expired. It writes no entry into the audit log, so the
+// caller must do that.
 func (c *Store) Silence(ctx context.Context, key string, d time.Duration) error {
 	if isLossKey(key) {
 		return c.silenceLosses(ctx, key, d)

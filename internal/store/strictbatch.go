@@ -9,6 +9,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
+// The jobs of a strict group must run in their order, and none may be skipped. Suppose that a program enqueues the
+// jobs 1, 2 and 3 of such a group in one batch, and job 2 is refused because its payload is too large. If job 3
+// were stored, it would run without job 2. So a batch remembers its failures in a Stops, and refuses job 3 too. The
+// jobs of other groups are still stored.
+
 // Stops keeps a batch of enqueues from leaving a gap in a strict group. After a job was not stored, Stops
 // refuses a later job of the same group if either of the two jobs is strict. If the group of the failed job
 // is not known, it refuses all later strict jobs. The zero value is ready to use.
@@ -27,7 +32,9 @@ type BatchJob struct {
 // UnknownGroup is the Group of a job that cannot be read.
 const UnknownGroup = " "
 
-// stopKey is a group, or with the zero value all groups. With strict it stands only for strict jobs.
+// stopKey names the jobs that a failure stops. The zero value stands for all groups, and is used if the group of
+// the failed job is unknown. A key with strict records a failed job that was strict itself, and so also stops later
+// jobs that are not strict.
 type stopKey struct {
 	queue, group string
 	strict       bool
@@ -36,10 +43,11 @@ type stopKey struct {
 // stop is the first job of a stopKey that was not stored.
 type stop struct {
 	at  int
-	err error // for the later jobs
+	err error // the error that the later jobs get
 }
 
-// maxStops limits the memory of an endless batch. Further failures stop all groups.
+// maxStops limits the memory that an endless batch can use. Once so many stops are recorded, a further failure
+// stops the strict jobs of all groups.
 const maxStops = 200_000
 
 // LeavesGap reports whether the error of an enqueue means that the job may be missing in its group.
@@ -63,7 +71,7 @@ func (s *Stops) Fail(j BatchJob, cause error) bool {
 	err := stopError(j.Group, cause)
 	s.note(key, j.At, err)
 	key.strict = j.Order != "" && j.Order != jobdata.OrderSkipDead
-	if key.strict { // also a misspelt order
+	if key.strict { // a misspelt order counts as strict too
 		s.note(key, j.At, err)
 	}
 	return true
@@ -78,8 +86,9 @@ func (s *Stops) note(key stopKey, at int, err error) {
 	}
 }
 
-// stopError is of the same kind as its cause, so a caller treats both jobs alike. But it never says
-// that the later job may be stored, or is too large.
+// stopError returns the error for the jobs that follow a failed job of their group. It wraps the same sort of error
+// as cause, so that a caller treats both jobs alike. But it never says that a later job may be stored, or is too
+// large, because that is true only of the failed job.
 func stopError(group string, cause error) error {
 	text := "the order is strict, and an earlier job of group " + group
 	switch {
@@ -93,7 +102,7 @@ func stopError(group string, cause error) error {
 	return fmt.Errorf("%s was not stored: %w", text, cause)
 }
 
-// Check returns an error if the job must not be stored.
+// Check returns an error if the job must not be stored, because an earlier job of the batch has failed.
 func (s *Stops) Check(j BatchJob) error {
 	if j.Group == "" {
 		return nil

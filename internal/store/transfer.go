@@ -13,10 +13,9 @@ import (
 )
 
 // This file contains the store's part of a transfer, which is what users call moving jobs to another queue.
-// (ErrMove in yield.go is unrelated.) For example, an operator moves 100 waiting jobs from the queue "mail" to
-// "mail-slow". On a Redis Cluster the two queues can be on different masters, so no single script can change
-// both. Yet no job may be lost or exist twice if the operator's program crashes halfway. So a transfer has four
-// steps:
+// (jobrun.ErrMove is unrelated.) For example, an operator moves 100 waiting jobs from the queue "mail" to
+// "mail-slow". On a Redis Cluster the two queues can be on different masters, so no single script can change both.
+// Yet no job may be lost or exist twice if the operator's program crashes halfway. So a transfer has four steps:
 //
 //  1. edit.lua takes the jobs out of the source queue, and parks them in that queue's hash "transfers". The
 //     jobs cannot run while they are parked.
@@ -45,7 +44,8 @@ type Transfer struct {
 	Jobs           []TransferJob
 	fence          string // the source's last fence (attempt number), so that fences keep rising in the target
 
-	// KeepAfterEnd is the field of bulkstore.Change. It is not stored: the caller who finishes the transfer sets it.
+	// KeepAfterEnd means the same as in bulkstore.Change. Redis does not store it, so the caller that finishes the
+	// transfer must set it.
 	KeepAfterEnd bool
 }
 

@@ -11,6 +11,12 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
+// During a deploy, a job of a new kind can be enqueued before any node has a handler for that kind. The kind is
+// then unserved, and a node that claims the job postpones it by up to a minute. When a node with the handler
+// starts, the job should not wait for the rest of that minute. So the postponing node leaves a mark in Redis
+// (MarkUnserved). The new node looks for such marks (Unserved), and makes the jobs of its kinds waiting at once
+// (Expedite).
+
 // MaxUnservedDelay is the longest time for which a node postpones a job without a handler.
 const MaxUnservedDelay = time.Minute
 
@@ -28,7 +34,8 @@ func (c *Store) MarkUnserved(ctx context.Context, queue, kind string) error {
 // Unserved returns the queues in which jobs of these kinds may be postponed for lack of a handler.
 // It leaves out a queue that it cannot read.
 func (c *Store) Unserved(ctx context.Context, queues, kinds []string) []string {
-	for _, some := range [][]string{{jobdata.AnyKind}, kinds} { // mostly the first round leaves no queue
+	// usually no queue has any mark, so the second round has nothing to ask
+	for _, some := range [][]string{{jobdata.AnyKind}, kinds} {
 		pipe, found := c.Pipeline(), map[string]*redis.IntCmd{}
 		for _, q := range queues {
 			keys := make([]string, len(some))

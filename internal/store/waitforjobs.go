@@ -11,13 +11,21 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
-// WaitForJobs blocks until a queue has a job for a node with free slots, or until wait is over. It returns
-// that queue, or "".
+// An idle node should start a new job at once, without asking Redis for jobs all the time. So it blocks on the list
+// "wake" of each of its queues. When a job can start, a script pushes one entry to that list, the wake token, and
+// Redis hands it to only one of the waiting nodes. The sweeper waits in the same way on the list "poke", for a
+// delayed job that is due earlier than all others.
 //
-// It takes the queue's wake token, a list entry that wakes one idle node. The caller must then send a Fetch,
-// even if it wants no job, so that the next token is pushed. WaitForJobs holds a connection; to cancel it,
-// close the Redis client. queues must not be empty. wait is in whole seconds, at least one. Outside a
+// With a single Redis, one BLPOP waits for all queues. A Redis Cluster does not allow that, so the second half of
+// this file imitates it.
+
+// WaitForJobs blocks until one of the queues has a job for a node with free slots, and returns that queue. It
+// returns "" when wait is over. queues must not be empty, and wait is in whole seconds, at least one. Outside a
 // cluster, an entry in one of the lists endKeys also ends the wait.
+//
+// WaitForJobs takes the queue's wake token. The caller must then send a fetch (jobrun.Session.Fetch) even if it
+// wants no job, because that fetch pushes the token for the next node. WaitForJobs occupies a connection. To cancel
+// it, close the Redis client.
 func (c *Store) WaitForJobs(ctx context.Context, queues []string, wait time.Duration, endKeys ...string) (string, error) {
 	return c.waitFor(ctx, "wake", queues, wait, endKeys...)
 }
@@ -28,7 +36,8 @@ func (c *Store) WaitForDue(ctx context.Context, queues []string, wait time.Durat
 	return c.waitFor(ctx, "poke", queues, wait)
 }
 
-// waitFor takes a token. Outside a cluster, an entry in one of the lists endKeys also ends the wait.
+// waitFor waits for a token in the list what ("wake" or "poke") of any of the queues, takes the token, and returns
+// its queue. Outside a cluster, an entry in one of the lists endKeys also ends the wait.
 func (c *Store) waitFor(ctx context.Context, what string, queues []string, wait time.Duration, endKeys ...string) (string, error) {
 	if c.Cluster != nil {
 		return c.waitOnCluster(ctx, what, queues, max(wait, time.Second))
@@ -111,8 +120,10 @@ func (c *Store) nonempty(ctx context.Context, queues []string) (at []int, err er
 	return at, nil
 }
 
-// A cluster refuses a BLPOP of several slots. So up to MaxBlocking queues get a connection each.
-// The others are polled, with 1,000 commands a second or once a second.
+// A cluster refuses a BLPOP on keys in several hash slots. So up to MaxBlocking queues each get a BLPOP on a
+// connection of their own, and the other queues are polled. The pause between two polls is 1 ms for each polled
+// queue, but at least shortestPoll and at most a second. For example, 200 polled queues are checked every 200 ms.
+// After a BLPOP has failed, its queue is reported only after failedWait.
 const (
 	MaxBlocking  = 32
 	shortestPoll = 20 * time.Millisecond
@@ -123,18 +134,19 @@ func pollPause(queues int) time.Duration {
 	return min(max(time.Duration(queues)*time.Millisecond, shortestPoll), time.Second)
 }
 
-// tokenWaits are the waits of a Store for one sort of token on a cluster.
+// tokenWaits is the state of a Store's waits on a cluster, for either the lists "wake" or the lists "poke".
 type tokenWaits struct {
 	mu       sync.Mutex
 	blocking map[string]bool // queues with a BLPOP in flight; it may outlast the call that began it
-	taken    []string        // queues whose token no caller has got yet
-	arrived  chan struct{}   // one slot
+	taken    []string        // queues whose token was taken from Redis, but not yet returned to a caller
+	arrived  chan struct{}   // tells the caller that a BLPOP or a poll has ended; it has room for one value
 	pollAt   time.Time
 	pollsNow bool
 }
 
-// waitOnCluster is waitFor for several slots. A queue whose wait fails counts as woken: the caller
-// then finds the error itself, and the other queues go on.
+// waitOnCluster does the work of waitFor on a cluster. If the BLPOP of one queue fails, it returns that queue as if
+// it had a token. The caller then meets the error in its own call to that queue, and the waits for the other queues
+// continue.
 func (c *Store) waitOnCluster(ctx context.Context, what string, queues []string, wait time.Duration) (string, error) {
 	state, _ := c.waits.LoadOrStore(what, &tokenWaits{blocking: map[string]bool{}, arrived: make(chan struct{}, 1)})
 	w, over := state.(*tokenWaits), time.After(wait)
@@ -156,8 +168,8 @@ func (c *Store) waitOnCluster(ctx context.Context, what string, queues []string,
 	}
 }
 
-// next returns a queue whose token was taken. Otherwise it begins the missing waits, and says when
-// to call it again.
+// next returns a queue whose token has already been taken. If there is none, it starts a BLPOP or a poll for the
+// queues that have none in flight, and returns how soon it should be called again.
 func (w *tokenWaits) next(ctx context.Context, c *Store, what string, queues []string, wait time.Duration) (queue string, pause time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -186,6 +198,8 @@ func (w *tokenWaits) next(ctx context.Context, c *Store, what string, queues []s
 	return "", time.Until(w.pollAt)
 }
 
+// block runs the BLPOP of one queue. The BLPOP can outlast the call that started it. If it then gets a token that
+// no caller collects, block puts the token back, so that it wakes another node.
 func (w *tokenWaits) block(ctx context.Context, c *Store, what, queue string, wait time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, wait+2*time.Second)
 	defer cancel()
@@ -200,12 +214,13 @@ func (w *tokenWaits) block(ctx context.Context, c *Store, what, queue string, wa
 	delete(w.blocking, queue)
 	w.ended(queue, !IsNil(err))
 	w.mu.Unlock()
-	if err == nil && w.isLeft(queue) { // the node is full by now, so the token is for another one
+	if err == nil && w.isLeft(queue) { // no caller waits any more, so the node has no free slot
 		_ = c.Force(ctx, func(pipe Pipe) { pipe.LPush(ctx, c.Keys.Of(queue, what), "1") })
 	}
 }
 
-// isLeft takes a token back if no caller comes for it soon.
+// isLeft waits for a moment, and reports whether still no caller has collected the token of a queue. If so, it
+// removes the queue from taken.
 func (w *tokenWaits) isLeft(queue string) bool {
 	<-time.After(shortestPoll)
 	w.mu.Lock()
@@ -215,7 +230,8 @@ func (w *tokenWaits) isLeft(queue string) bool {
 	return len(w.taken) < before
 }
 
-// poll takes the tokens by deleting their lists, which have at most one.
+// poll takes the tokens of some queues without blocking. A list contains at most one token, so poll simply deletes
+// the lists.
 func (w *tokenWaits) poll(ctx context.Context, c *Store, what string, queues []string) {
 	pipe, deleted := c.Pipeline(), make([]*redis.IntCmd, len(queues))
 	for i, q := range queues {
@@ -230,7 +246,8 @@ func (w *tokenWaits) poll(ctx context.Context, c *Store, what string, queues []s
 	}
 }
 
-// ended tells the caller that a wait is over. It runs under mu.
+// ended tells the waiting caller that the BLPOP or the poll of a queue is over. woken says that the caller should
+// get this queue. mu must be held.
 func (w *tokenWaits) ended(queue string, woken bool) {
 	if woken && !slices.Contains(w.taken, queue) {
 		w.taken = append(w.taken, queue)

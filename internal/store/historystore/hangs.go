@@ -17,15 +17,21 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// The sorted set longest:KIND has the longest completed run of each of the last days. A member is the
-// number of the day modulo longestDays, so a weekly job stays known, and a single outlier does not.
+// An attempt that has run for ten minutes may hang, or its kind may simply be slow. A circuit breaker must tell
+// which before it pauses the kind on a node. The functions below supply its facts: how long the kind's completed
+// runs have taken on all nodes (Runs), whether the attempts still save values or report progress (SignsOfLife), and
+// whether they keep other jobs from starting (HoldGroups).
+
+// The sorted set longest:KIND stores the longest completed run of each of the last days. A member is the number of
+// the day modulo longestDays, so old days are replaced. That is long enough to remember the run of a weekly job,
+// and short enough to forget a single outlier.
 const (
 	longestDays = 9
 	dayMillis   = 24 * 60 * 60 * 1000
 )
 
-// sendLongest adds the commands that store a run of a kind. A run that cannot move the time after
-// which attempts are overdue needs none.
+// sendLongest adds the commands that record a completed run in longest:KIND. It adds none for a run that is too
+// short to raise the time after which an attempt counts as overdue.
 func (c Store) sendLongest(ctx context.Context, pipe store.Pipe, a *Activity, now, took blame.Millis) {
 	if blame.OverdueFactor*took <= blame.MinOverdue {
 		return

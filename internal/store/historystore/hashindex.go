@@ -11,19 +11,21 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// Redis stores a hash of up to 512 short values as a plain list, which it searches from the start. After an
-// hour of work the hash minutes has about 130 fields, and each job counts in the last ones. That search made
-// an enqueue 30 % more expensive. The setting hash-max-listpack-entries prevents this, but many users cannot
+// This file speeds up busy queues by making Redis index some of their hashes.
+//
+// Redis stores a hash of up to 512 short values as a plain list, which it searches from the start. After an hour of
+// work the hash minutes has about 130 fields, and each job is counted in the last of them. That search makes an
+// enqueue 30 % more expensive. The setting hash-max-listpack-entries would prevent this, but many users cannot
 // change the settings of their Redis.
 //
-// One value of over 64 bytes makes Redis convert the hash to a table with an index. The table stays when
-// the value is deleted again, until the hash becomes empty or Redis restarts.
+// So the sweeper writes one value of over 64 bytes, which makes Redis convert the hash to a table with an index,
+// and deletes the value again. The table stays until the hash becomes empty or Redis restarts.
 
 // searchedForEachJob are the hashes of a queue that can grow to hundreds of short values.
 var searchedForEachJob = []string{"minutes", "senders", "holders", "active"}
 
 const (
-	busyMinute  = 100 // jobs that came or completed; with fewer, the search costs less than the index
+	busyMinute  = 100 // jobs enqueued or completed in a minute; with fewer, the search costs less than the index
 	shortList   = 32  // fields; to search so few is as quick as an index
 	longestList = 512 // fields; Redis builds an index by itself beyond that
 )
@@ -48,8 +50,8 @@ func (c Store) indexHashes(ctx context.Context, queues []string) {
 	}
 }
 
-// index writes and deletes a long value in one transaction, so that no script or reader ever sees that value.
-// No job, client or counter has the empty name.
+// index writes and deletes a long value in one transaction, so that no script or reader ever sees that value. The
+// field's name is empty, so it cannot collide with a job, a client or a counter.
 func (c Store) index(ctx context.Context, keys []string) {
 	if len(keys) == 0 {
 		return

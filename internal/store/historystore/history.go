@@ -10,13 +10,17 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
+// The charts of the dashboard show how many jobs were enqueued, completed and failed in the last hour, day and
+// week, and how long jobs have waited. A History contains these numbers for one queue, or for all queues together.
+// It is read from a single key, which the sweeper brings up to date once a minute: see historyslots.go.
+
 // Counts says what happened to jobs within some time.
 type Counts struct {
 	Enqueued, Completed, Failed, Retried, Dead, Stalled, Promoted int64
 	Cancelled                                                     int64 // expired jobs included
 }
 
-// Ended is how many jobs left the queue.
+// Ended returns how many jobs have left the queue.
 func (c Counts) Ended() int64 { return c.Completed + c.Dead + c.Cancelled }
 
 func (c Counts) Plus(o Counts) Counts {
@@ -24,7 +28,7 @@ func (c Counts) Plus(o Counts) Counts {
 		c.Dead + o.Dead, c.Stalled + o.Stalled, c.Promoted + o.Promoted, c.Cancelled + o.Cancelled}
 }
 
-// Series has Counts for equal steps of time, the oldest first.
+// Series divides a period into slots of the length Step, and contains the Counts of each slot, the oldest first.
 type Series struct {
 	Start time.Time // of the first slot
 	Step  time.Duration
@@ -53,7 +57,9 @@ var WaitBounds = [...]time.Duration{time.Millisecond, 10 * time.Millisecond, 100
 // Waits counts jobs by how long they waited for their first attempt.
 type Waits [len(WaitBounds)]int64
 
-// Quantile returns the bound that a share q (0 to 1) of the jobs stayed within; 0 without jobs.
+// Quantile returns the lowest of WaitBounds within which the share q (0 to 1) of the jobs has started. For example,
+// if Quantile(0.9) is one second, at least 90 % of the jobs have waited for a second or less. It returns 0 if there
+// are no jobs.
 func (w Waits) Quantile(q float64) time.Duration {
 	var all, seen int64
 	for _, n := range w {
@@ -87,8 +93,8 @@ func (h History) Waited(n int) (sum Waits) {
 	return sum
 }
 
-// History returns the history of a queue, or that of all queues for SharedName. Without any
-// jobs, or with a key of the wrong type, all its slots are zero.
+// History returns the history of a queue. For jobdata.SharedName it returns the sum of all queues. All slots are
+// zero if the queue has had no jobs, or if the key of its history has the wrong type.
 func (c Store) History(ctx context.Context, queue string) (History, error) {
 	now, err := c.ServerTime(ctx, jobdata.SharedName)
 	if err != nil {
@@ -102,11 +108,11 @@ func (c Store) History(ctx context.Context, queue string) (History, error) {
 			return History{}, store.Wrap("read the history", "", "", err)
 		}
 		r = parseRates(value)
-		if q == jobdata.SharedName && r.until > 0 { // it is written last, and also when nothing has happened
+		if q == jobdata.SharedName && r.until > 0 { // Fold writes the sum last, and even if nothing has happened
 			until = r.until
 		}
 	}
-	ahead, _ := c.minutesAhead(ctx, queue) // its master has just answered
+	ahead, _ := c.minutesAhead(ctx, queue) // an error is unlikely, because the queue's master has just answered
 	return r.history(max(until+ahead, r.until)), nil
 }
 

@@ -16,19 +16,23 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// Scripts count jobs in the hash minutes of their queue. The sweeper folds these counters into
-// the string rates, and the sums of all queues into the shared rates.
+// The scripts count jobs for each minute in the hash minutes of their queue. A week of such counters would be large
+// and slow to read. So once a minute the sweeper folds them into the queue's key rates, a compact string with the
+// counts of the last hour, day and week. It also folds the sums of all queues into the shared key rates.
 //
-// A fold needs no script and no epoch. rates has the counters of its last 60 minutes, and a fold
-// adds only what minutes has beyond them. So a repeated fold adds nothing, and counts that come
-// late are still added. A fold reads minutes before rates, and deletes counters only after it has
-// written all rates. So each value that it writes is complete up to its time. If a former sweeper
-// overwrites a newer value, the next fold adds the missing minutes again.
+// A fold is safe to repeat, so it needs no script and no check of the sweeper's epoch. Suppose that minutes has
+// counted 120 completions for 10:05, and rates has 100 for that minute. The fold then adds only the difference of
+// 20 to the minute, to its quarter of an hour and to its hour. So a repeated fold adds nothing, and counts that
+// arrive late are still added.
+//
+// A fold reads minutes before rates, and deletes counters only after it has written all rates. So each value that
+// it writes is complete up to its time. If a former sweeper overwrites a newer value, the next fold adds the
+// missing minutes again.
 
-// slot has the fields of Counts in their order, or the buckets of Waits.
+// slot contains the counters of one step of time: the fields of Counts in their order, or the buckets of Waits.
 type slot [8]int64
 
-// ring is the shape of a series: so many slots of step minutes each.
+// ring is the shape of a series. For example, the day consists of 96 slots with a step of 15 minutes.
 type ring struct{ step, slots int64 }
 
 // first returns the number of the oldest slot of a ring that ends before the minute until.
@@ -45,8 +49,8 @@ var rings = [...]ring{hourRing: {1, 60}, dayRing: {15, 96}, weekRing: {60, 168},
 
 const (
 	ratesKept    = 7 * 24 * time.Hour
-	minutesKept  = 60 // in the hash minutes
-	waitsKept    = 5  // minutes, for the wait buckets there
+	minutesKept  = 60 // for how many minutes the hash minutes keeps a counter
+	waitsKept    = 5  // the same for the counters of waiting times
 	fieldsAtOnce = 500
 	foldTimeout  = 10 * time.Minute
 )
@@ -65,8 +69,9 @@ func newRates() *rates {
 	return r
 }
 
-// encode returns until, and for each slot of each ring a byte with a bit for each counter
-// that is not zero, followed by these counters. All numbers are varints.
+// encode returns the stored form of r, and whether all its counters are zero. The form begins with until. For each
+// slot of each ring follows a byte with one bit for each counter that is not zero, and then these counters. All
+// numbers are varints.
 func (r *rates) encode() (b []byte, empty bool) {
 	b, empty = binary.AppendUvarint(nil, uint64(r.until)), true
 	for ring, shape := range rings {
@@ -116,13 +121,14 @@ func (r *rates) add(ring int, number int64, counter int, n int64) {
 	r.slots[ring][number] = s
 }
 
-// counterNames are those in minutes, in the order of slot.
+// counterNames and waitNames are the names of the counters in the hash minutes, in the order of a slot.
 var (
 	counterNames = []string{"enqueued", "completed", "failed", "retried", "dead", "stalled", "promoted", "cancelled"}
 	waitNames    = []string{"w0", "w1", "w2", "w3", "w4", "w5", "w6", "w7"}
 )
 
-// count adds a field of minutes.
+// count adds n to the counter with this name in a minute. It counts expired jobs as cancelled, and ignores unknown
+// names.
 func (r *rates) count(minute int64, name string, n int64) {
 	if name == "expired" {
 		name = "cancelled"
@@ -134,7 +140,9 @@ func (r *rates) count(minute int64, name string, n int64) {
 	}
 }
 
-// fold adds what the minutes of counted have beyond those of r.
+// fold brings r up to the minute until. counted contains the counters of the hash minutes. Where such a counter is
+// higher than the same counter in r, fold adds the difference to the minute, and to the slots of the day and the
+// week that contain the minute.
 func (r *rates) fold(counted *rates, until int64) (changed bool) {
 	if r.until > until+minutesKept { // the clock of Redis was set back
 		r.until, changed = until, true
@@ -216,8 +224,9 @@ func (c Store) withMinutes(ctx context.Context, queues []string) (busy []string)
 	return busy
 }
 
-// foldQueue folds the counters of a queue, adds them to sum, and returns the fields to delete. isBusy says
-// that enough jobs came and completed in the last minute for an index to pay.
+// foldQueue folds the counters of a queue, adds them to sum, and returns the fields of the hash minutes that are
+// old enough to delete. isBusy reports whether the queue had so many jobs in the last minute that its hashes are
+// worth an index: see hashindex.go.
 func (c Store) foldQueue(ctx context.Context, queue string, until int64, sum *rates) (old []string, isBusy bool, err error) {
 	ahead, err := c.minutesAhead(ctx, queue)
 	if err != nil {
@@ -248,9 +257,9 @@ func (c Store) foldQueue(ctx context.Context, queue string, until int64, sum *ra
 	return old, enqueued+completed >= busyMinute, c.foldInto(ctx, queue, counted, until+ahead)
 }
 
-// minutesAhead compares the clock of a queue with that of the shared keys. Counters keep the minute
-// of their own clock, also in the sum: if they were shifted, a change of the difference would count
-// them twice.
+// minutesAhead returns by how many minutes the clock of a queue's master is ahead of the clock of the master with
+// the shared keys. A counter keeps the minute of its own clock, even in the sum of all queues. If it were shifted
+// by this difference, it would be counted twice whenever the difference changed.
 func (c Store) minutesAhead(ctx context.Context, queue string) (int64, error) {
 	if c.ClockOf(queue) == c.ClockOf(jobdata.SharedName) {
 		return 0, nil

@@ -16,16 +16,22 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
+// Operators and circuit breakers ask about single kinds: when did mail.send last complete, how long does it take,
+// and what errors does it have? To record that in Redis for each job would slow every job down. So a node collects
+// these numbers in memory, and sends them every 10 seconds. If the node crashes, the numbers of its last seconds
+// are lost.
+
 // Activity collects in memory what a node sees of one kind in one queue, until SendActivity
 // takes it. All times are those of the queue's Redis. It is safe for concurrent use.
 type Activity struct {
 	Queue, Kind string
 
-	waits                   [len(WaitBounds)]atomic.Int64
-	started                 atomic.Int64 // the minute of the last start
-	first, last             atomic.Int64 // completions (ms) since the last death; 0: none
+	waits   [len(WaitBounds)]atomic.Int64
+	started atomic.Int64 // the minute of the last start
+	// the first and the last completion (ms) that are not sent yet; a dead job resets first to 0
+	first, last             atomic.Int64
 	newestStart, longest    atomic.Int64 // of completed attempts (ms)
-	completed, failed, took atomic.Int64 // attempts, and the ms of the completed ones
+	completed, failed, took atomic.Int64 // numbers of attempts, and the total ms of the completed attempts
 	died                    atomic.Bool
 	errors                  unsentErrors
 }
@@ -71,7 +77,7 @@ func (a *Activity) Failed(at time.Time, job, text string) {
 	a.errors.add(at, job, text)
 }
 
-// HasCompleted reports a completion since the last SendActivity.
+// HasCompleted reports whether a job has completed since the last SendActivity.
 func (a *Activity) HasCompleted() bool { return a.last.Load() > 0 }
 
 // Died notes that a job is dead.
@@ -86,8 +92,8 @@ const (
 	MaxWorked  = 3000           // members kept in the key worked: three for each of the 1,000 most recent kinds
 )
 
-// SendActivity moves what was collected to Redis. It makes no call if nothing has happened.
-// After an error the numbers are lost: a repeat could count them twice.
+// SendActivity sends what the activities have collected to Redis, and resets them. It makes no call if nothing has
+// happened. After an error the numbers are lost, because a repeat could count them twice.
 func (c Store) SendActivity(ctx context.Context, all []*Activity) error {
 	grown := map[string]bool{} // queues with a new kind
 	for some := range slices.Chunk(all, store.QueuesAtOnce) {
@@ -131,7 +137,8 @@ func (c Store) SendActivity(ctx context.Context, all []*Activity) error {
 	return errors.Join(c.sendKindRuns(ctx, all), c.sendErrors(ctx, all))
 }
 
-// trimWorked removes the oldest members of the key worked. The ACL has no ZREMRANGEBYRANK.
+// trimWorked removes the oldest members of the key worked, so that MaxWorked remain. It needs two commands, because
+// ZREMRANGEBYRANK is not among the commands that Kelpie's Redis user must be allowed to run.
 func (c Store) trimWorked(ctx context.Context, queue string) error {
 	key := c.Keys.Of(queue, "worked")
 	old, err := c.Redis.ZRange(ctx, key, 0, -MaxWorked-1).Result()

@@ -14,13 +14,16 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// The hash kinderrors counts the errors that each kind of a queue has had since its last completion, on all nodes
-// together. The circuit breakers cannot tell that: ten nodes with two errors each have no streak worth a report.
-// The value of a kind is:
+// Suppose that a kind is broken, and each of ten nodes has seen two of its errors. No circuit breaker reports that,
+// because no single node has a long streak of failures. Together, however, these are twenty errors without a
+// completion, which an operator should see. So the nodes add up their errors in the queue's hash kinderrors. The
+// value of a kind is:
 //
 //	<ms of the first error> <ms of the last> <errors> <id of the job, or * for several jobs> <the last error>
 //
-// The value is void if the sorted set worked has a completion after the first error.
+// The value no longer counts once the sorted set worked shows a completion of the kind after the first error.
+
+// severalJobs stands in place of a job's id if the errors come from more than one job.
 const severalJobs = "*"
 
 // Errors describes the attempts of a kind that have failed since a job of the kind last completed.
@@ -29,7 +32,7 @@ type Errors struct {
 	Count       int64
 	Text        string // of the last error
 
-	job string // its id, or severalJobs
+	job string // the id of the job that had all these errors, or severalJobs
 }
 
 // AreOfSeveralJobs is false if one bad job explains all the errors.
@@ -47,11 +50,11 @@ func ParseErrors(value string) Errors {
 
 // unsentErrors is the part of an Activity that collects errors.
 type unsentErrors struct {
-	hasFailed atomic.Bool // since the last completion. It spares the completions of a healthy kind the mutex
+	hasFailed atomic.Bool // since the last completion; it lets a completion skip the mutex while all is well
 
 	mu       sync.Mutex
 	errors   Errors
-	isStored bool // this node has sent errors, so it must also send their end
+	isStored bool // this node has sent errors, so it must also tell Redis when a job completes again
 }
 
 func (u *unsentErrors) add(at time.Time, job, text string) {
@@ -75,7 +78,8 @@ func (u *unsentErrors) end() {
 	u.errors = Errors{}
 }
 
-// take returns the errors since the last call, and whether Redis needs to hear of them or of their end.
+// take returns the errors since its last call, and forgets them. isNews is true if there are errors to send, or if
+// a job has completed after errors were sent.
 func (u *unsentErrors) take() (e Errors, isNews bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -85,7 +89,7 @@ func (u *unsentErrors) take() (e Errors, isNews bool) {
 	return e, isNews
 }
 
-// sendErrors makes no call for the queues in which the last attempt of each kind has completed.
+// sendErrors sends the new errors of each kind to Redis. It makes no call for a queue that has no news.
 func (c Store) sendErrors(ctx context.Context, all []*Activity) (err error) {
 	const argsOfKind = 6
 	byQueue := map[string][]any{}

@@ -11,15 +11,17 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// The hash kindruns says how the kinds of a queue have run. The value of a kind has a line for each
-// period in which attempts have ended, newest first:
+// An operator wants to see whether a kind has become slower or fails more often than it used to. So the queue's
+// hash kindruns keeps the recent counts and run times of each kind, added up over all nodes. The value of a kind
+// has one line for each period of 5 minutes in which attempts have ended, the newest first:
 //
 //	<ms of the last report> <completed> <failed> <ms that the completed attempts took>
 //
-// It keeps about 25 lines: two hours of a busy kind, or weeks of a daily one.
+// About 25 lines are kept. That covers two hours of a busy kind, or weeks of a kind that runs once a day.
+
 const (
 	runsPeriod  = 5 * time.Minute
-	runsKept    = 9 * 24 * time.Hour // after the last attempt in the queue
+	runsKept    = 9 * 24 * time.Hour // how long the hash outlives the last attempt in its queue
 	kindsAtOnce = 100
 )
 
@@ -40,7 +42,8 @@ type KindRuns struct {
 	Earlier RunCounts // all older periods that are still stored
 }
 
-// sendKindRuns makes one call for each queue in which attempts have ended.
+// sendKindRuns adds the attempts that have ended to the hash kindruns. It makes no call for a queue without such
+// attempts.
 func (c Store) sendKindRuns(ctx context.Context, all []*Activity) (err error) {
 	byQueue := map[string][]any{}
 	for _, a := range all {

@@ -9,7 +9,12 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// countedOfPlace is how many jobs CountKinds reads of each of the three places of waiting and delayed jobs.
+// Redis keeps no count of a queue's jobs by kind. To learn whether jobs of some kinds are still open, which means
+// that they have not ended, a script must read the headers of the jobs. A queue can contain millions, so the script
+// reads a bounded number, and the result says whether there may be more.
+
+// countedOfPlace is how many jobs CountKinds reads from each of the three keys that contain waiting and delayed
+// jobs.
 const countedOfPlace = 500
 
 // KindCounts says how many open jobs of some kinds a queue has.
@@ -20,9 +25,9 @@ type KindCounts struct {
 	examples []any // the id of one job of each kind
 }
 
-// CountKinds counts the open jobs of the given kinds, with one command. In a long queue it reads only the
-// jobs at the front. It also checks one job of each kind that the count earlier found, so it still finds
-// that kind if the job has moved far back.
+// CountKinds counts the open jobs of the given kinds, with one command. In a long queue it reads only the jobs at
+// the front. earlier is the result of the previous count. CountKinds also checks one job of each kind that was
+// found then, so it still finds the kind if that job has moved far back.
 func (c Store) CountKinds(ctx context.Context, queue string, kinds []string, earlier KindCounts) (KindCounts, error) {
 	r, err := c.Run(ctx, store.OpenKindsScript, queue, append([]any{strings.Join(kinds, " "), countedOfPlace}, earlier.examples...)...)
 	if err != nil {
@@ -36,7 +41,8 @@ func (c Store) CountKinds(ctx context.Context, queue string, kinds []string, ear
 	return counts, nil
 }
 
-// Having returns those of the given kinds that have jobs, the kind with the most jobs first.
+// Having returns the given kinds without those that have no jobs, sorted so that the kind with the most jobs comes
+// first.
 func (k KindCounts) Having(kinds []string) []string {
 	kinds = slices.DeleteFunc(slices.Clone(kinds), func(kind string) bool { return k.Jobs[kind] == 0 })
 	slices.SortStableFunc(kinds, func(a, b string) int { return cmp.Compare(k.Jobs[b], k.Jobs[a]) })

@@ -1,5 +1,10 @@
-// Package releasestore records in Redis which releases of the users' programs have run lately, and reads a sample
-// of the stored jobs for them. Package node/internal/releases explains what for.
+// Package releasestore records in Redis which releases of the user's programs have run lately, and which payloads
+// their handlers can read.
+//
+// During a deploy, a node may claim a job whose payload only another release can decode. The job should then wait
+// for that release instead of dying, so the node must know which other releases are running or may come back. Each
+// node therefore marks its release regularly. The package also reads a sample of the stored jobs, so that a new
+// release can check them before they are due. Package node/internal/releases makes these decisions.
 package releasestore
 
 import (
@@ -27,14 +32,14 @@ const (
 	maxPrograms  = 1000
 )
 
-// Store has the calls of this package.
+// Store adds the calls of this package to a [store.Store].
 type Store struct{ *store.Store }
 
-// Of returns them for a store.
+// Of returns the calls of this package for the namespace of owner.
 func Of(owner store.Owner) Store { return Store{store.Of(owner)} }
 
-// Release is a program together with what a node serves with it. One program can have several, such as one as a web
-// server and one as a worker.
+// Release is a program together with the queues and kinds that a node serves with it. One program can appear in
+// several releases, for example if it runs both as a web server and as a worker.
 type Release struct {
 	Program string                      `json:"program"` // a checksum of the executable
 	Queues  []string                    `json:"queues"`
@@ -80,7 +85,7 @@ func (c Store) Mark(ctx context.Context, node string, r Release, former string) 
 	}))
 }
 
-// Former returns the ID of the last release with another program that a node has run, or "".
+// Former returns the ID of the release that a node ran before it got the given program, or "" if none is known.
 func (c Store) Former(ctx context.Context, node, program string) (string, error) {
 	text, err := c.Redis.Get(ctx, c.Keys.Shared("releaseof:"+node)).Result()
 	if err != nil && !store.IsNil(err) {
@@ -93,8 +98,8 @@ func (c Store) Former(ctx context.Context, node, program string) (string, error)
 	return last, nil
 }
 
-// Recent returns the releases that have run within RecentFor, by their IDs. It takes those that are in known from
-// there, since the content of an ID never changes.
+// Recent returns the releases that have run within RecentFor, by their IDs. It does not read a release again that
+// is in known, because the release of an ID never changes.
 func (c Store) Recent(ctx context.Context, known map[string]Release) (map[string]Release, error) {
 	now, err := c.Now(ctx)
 	if err != nil {
@@ -122,7 +127,8 @@ func (c Store) Recent(ctx context.Context, known map[string]Release) (map[string
 	return recent, store.Wrap("read releases", "", "", err)
 }
 
-// IsOlder reports whether a program has first run before another program. To deploy it over that one is a rollback.
+// IsOlder reports whether program had its first run before other had. If so, to replace other by program is a
+// rollback.
 func (c Store) IsOlder(ctx context.Context, program, other string) (bool, error) {
 	pipe, key := c.Pipeline(), c.Keys.Shared("programs")
 	first, otherFirst := pipe.ZScore(ctx, key, program), pipe.ZScore(ctx, key, other)
@@ -130,8 +136,8 @@ func (c Store) IsOlder(ctx context.Context, program, other string) (bool, error)
 	return first.Err() == nil && first.Val() < otherFirst.Val(), store.Wrap("read releases", "", "", err)
 }
 
-// Trim forgets the releases that no longer count, and the oldest of too many programs. The ACL has no command that
-// removes a range.
+// Trim forgets the releases that no longer count, and the oldest programs beyond maxPrograms. It reads the members
+// before it removes them, because Kelpie's Redis user need not be allowed to remove a whole range.
 func (c Store) Trim(ctx context.Context) error {
 	now, err := c.Now(ctx)
 	if err != nil {

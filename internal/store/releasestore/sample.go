@@ -10,15 +10,19 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// A sample has up to 1,000 jobs from each of the three places where open jobs wait. They come in pages that are spread
-// evenly over the place, so that a sample also has the jobs that are due last.
+// A new release may be unable to decode jobs that an earlier release has stored. If such a job is due next week,
+// nobody would notice before then. So a node of the new release decodes a sample of the stored jobs. The sample
+// contains up to 1,000 jobs from each of the three keys in which jobs wait: delayed, waiting and fifo. It is read
+// in 40 pages that are spread evenly over each key, so that it also contains the jobs that are due last.
+
 const (
 	samplePages, pageSize = 40, 25
-	sampleBytes           = 32 << 20 // of one queue
+	sampleBytes           = 32 << 20 // the sample of a queue ends after so many bytes
 )
 
-// Sample calls visit with the bodies of some waiting and delayed jobs of a queue, and reports whether these were all. It changes
-// nothing. A job may have ended by the time of the visit, and may then lack its payload: see OpenJobs.
+// Sample calls visit with the bodies of some waiting and delayed jobs of a queue. isWhole reports whether the
+// sample contained all such jobs. Sample changes nothing. A job may have ended by the time of its visit, and its
+// body may then lack the payload. OpenJobs tells which jobs are still open.
 func (c Store) Sample(ctx context.Context, queue string, visit func(id string, body []byte)) (isWhole bool, _ error) {
 	pages, isWhole, err := c.samplePages(ctx, queue)
 	bytes, seen := 0, map[string]bool{}
@@ -40,8 +44,8 @@ func (c Store) Sample(ctx context.Context, queue string, visit func(id string, b
 	return isWhole, store.Wrap("read", queue, "", err)
 }
 
-// samplePages returns pages of ids. The three places take turns, so that large jobs in one of them do not use up
-// sampleBytes.
+// samplePages returns the ids of the sample in pages. The pages of the three keys alternate, so that large jobs in
+// one key do not use up all of sampleBytes.
 func (c Store) samplePages(ctx context.Context, queue string) (pages [][]string, isWhole bool, _ error) {
 	delayed, waiting, fifo := c.Keys.Of(queue, "delayed"), c.Keys.Of(queue, "waiting"), c.Keys.Of(queue, store.FIFO)
 	pipe := c.Pipeline()
@@ -70,7 +74,7 @@ func (c Store) samplePages(ctx context.Context, queue string) (pages [][]string,
 	return pages, !slices.ContainsFunc(sizes, func(size *redis.IntCmd) bool { return size.Val() > samplePages*pageSize }), err
 }
 
-// OpenJobs returns the jobs, among some jobs, that have not ended.
+// OpenJobs returns the ids, among the given ids, of the jobs that are still waiting, delayed or active.
 func (c Store) OpenJobs(ctx context.Context, queue string, ids []string) (open []string, _ error) {
 	for some := range slices.Chunk(ids, 4*pageSize) {
 		places, err := c.Places(ctx, queue, some)

@@ -8,19 +8,23 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// Changes brings a copy of the schedules up to date.
+// The sweeper and the nodes keep a copy of the schedules in memory, and a namespace can have 10,000 schedules. To
+// read them all again whenever one of them is paused would be wasteful. So Redis keeps a short list of the latest
+// versions, each with the names of the schedules that it has changed. A reader that knows one of these versions
+// reads only the schedules that have changed since.
+
+// Changes contains what a reader needs to bring its copy of the schedules up to date.
 type Changes struct {
-	Version string                    // of the copy after these changes
+	Version string                    // the version of the copy after these changes
 	Records map[string]ScheduleRecord // by name; the zero value for a removed schedule
 	IsAll   bool                      // Records has all schedules, so any other schedule was removed
 }
 
-// ChangesSince returns the schedules that have changed since an earlier version. For "" it returns all schedules.
+// ChangesSince returns the schedules that have changed since the version known. For "" it returns all schedules.
 //
-// set_schedule_version in lua/prelude.lua lists the newest versions, each with the names that it has changed. All
-// schedules are read unless that list leads from the known version to the present one. It does not if the caller is
-// far behind, if Redis has lost the known version, or if a version was written without the list, as DeclareSet and
-// release 1.9 do.
+// It also returns all schedules if the list of versions does not lead from known to the present version. That
+// happens if the caller is far behind, if Redis has lost the known version, or if a version was written without an
+// entry in the list, as DeclareSet and release 1.9 do. set_schedule_version in lua/prelude.lua writes the list.
 func (c Store) ChangesSince(ctx context.Context, known string) (Changes, error) {
 	values, err := c.Redis.HMGet(ctx, c.Keys.Shared("meta"), "schedules", "schedule changes").Result()
 	if err != nil {

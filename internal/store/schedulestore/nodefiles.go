@@ -7,8 +7,12 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// NodeFile is what the sweeper remembers about a node whose configuration file has schedules but names no app, so
-// that these schedules go on while the node is down. Times are in Unix ms.
+// A node's configuration file can declare schedules without naming an app. These schedules must keep firing while
+// that node restarts or is down for a while, although no live node declares them then. So the sweeper remembers
+// which schedules each such node had. It stores that in Redis, so that the next sweeper knows it too.
+
+// NodeFile is what the sweeper remembers about a node whose configuration file has schedules but names no app.
+// Times are in Unix ms.
 type NodeFile struct {
 	Set      string `json:"set"` // ScheduleSet.ID
 	Revision string `json:"revision"`

@@ -91,7 +91,7 @@ type Watch struct {
 	// runs, it is when the first of them was enqueued.
 	WaitingSince time.Time
 
-	Failed       ListedRun // ScheduleInfo.Failed with its details
+	Failed       ListedRun // queue.ScheduleInfo.Failed with its details
 	HasCompleted bool      // another run of the failed tick has completed
 	LateRun      ListedRun // the run that makes the schedule late, if there is one
 	IsUnrecorded bool      // see Fired

@@ -14,6 +14,12 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
+// The scripts keep the keys of a queue consistent, but a loss of data in Redis, or a command typed by hand, can
+// break them. A job can then be held by a session that no longer exists, or have a body but no state, and would
+// never run again. So the sweeper regularly checks two things. It compares the sessions that hold jobs with the
+// live sessions (Holders and Sessions). And it compares the number of bodies with the number of ids, and repairs a
+// queue in which they differ (Audit).
+
 // Holders lists the sessions that may claim jobs from a queue, and those that hold one of its jobs. A
 // session that is marked gone is listed as long as it holds a job.
 type Holders struct {
@@ -22,9 +28,9 @@ type Holders struct {
 	Err      error // affects this queue only
 }
 
-// Holders reads the holders of some queues, in one round trip unless they are
-// many. Read it before the list of live sessions: a session registers before its
-// first exchange, so a live holder is always found there.
+// Holders reads the holders of some queues, in one round trip unless there are many. Call it before Sessions. A
+// session sends a heartbeat before it claims its first job, so each holder that is alive is then among the live
+// sessions.
 func (c Store) Holders(ctx context.Context, queues []string) []Holders {
 	out := make([]Holders, len(queues))
 	seen := make([]map[string]bool, len(queues))
@@ -80,6 +86,7 @@ func (s *holderScan) add(seen map[string]bool) (more bool, err error) {
 	return next != 0, nil
 }
 
+// marked returns the session of an entry in the hash holders, or "" if the session is marked as gone.
 func marked(session, turn string) string {
 	if strings.HasPrefix(turn, "gone") {
 		return ""
@@ -87,6 +94,7 @@ func marked(session, turn string) string {
 	return session
 }
 
+// holding returns the session of an entry in the hash active.
 func holding(_, token string) string {
 	_, session := jobdata.SplitToken(token)
 	return session
@@ -143,16 +151,16 @@ func scores(list []redis.Z) map[string]int64 {
 
 // Repaired counts the repairs of an audit.
 type Repaired struct {
-	Orphans int // ids without a body, removed
-	Strays  int // bodies without a place, put into waiting
+	Orphans int // ids without a body, which were removed
+	Strays  int // bodies without a state, which were made waiting
 }
 
 // auditSample is how many ids of each place an audit looks at.
 const auditSample = 100
 
-// Audit repairs a queue whose number of bodies differs from the number of ids in the six
-// states. It samples ids from each state and reads no body. The repair script checks each id
-// again atomically, so a job that moves meanwhile is not mistaken for a broken one.
+// Audit repairs a queue whose number of bodies differs from the number of ids in the six states. It checks a sample
+// of the ids in each state, and reads no body. The repair script checks each doubtful id again in one atomic step,
+// so a job that moves meanwhile is not mistaken for a broken one.
 func (c Store) Audit(ctx context.Context, queue string, epoch int64) (Repaired, error) {
 	if s := c.CheckCounts(ctx, []string{queue})[0]; s.Err != nil || s.Sound {
 		return Repaired{}, s.Err
@@ -172,7 +180,8 @@ func (c Store) Audit(ctx context.Context, queue string, epoch int64) (Repaired, 
 	return out, nil
 }
 
-// CountCheck says whether a queue has as many bodies as ids in the six places.
+// CountCheck is the result of CheckCounts for one queue. Sound says that the queue has as many bodies as it has ids
+// in its six states.
 type CountCheck struct {
 	HasTransfers bool // jobs are on their way to another queue
 	Queue        string

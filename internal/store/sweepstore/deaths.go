@@ -10,7 +10,13 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// maxDeathNotes bounds the list of deaths. A death has two notes.
+// After a node has crashed, an operator wants to know when that was noticed, and what became of the node's jobs.
+// These facts arise at two moments, and possibly on two nodes: one node declares the session dead, and the sweeper
+// then recovers its jobs. Each adds a note to the shared list "deaths", and a reader merges the notes of a session
+// into one Death.
+
+// maxDeathNotes is how many notes the list "deaths" keeps. A death usually has two notes, so that is about 100
+// deaths.
 const maxDeathNotes = 200
 
 // Death is the end of a session that did not sign off, and the recovery of its jobs. All
@@ -22,8 +28,8 @@ type Death struct {
 	Why         string    `json:"why,omitempty"`         // DeathWitnessed, DeathLease, or "" if unknown
 	By          string    `json:"by,omitempty"`          // the node that marked it dead or recovered its jobs
 	RecoveredAt time.Time `json:"recovered_at,omitzero"` // zero until then; it can stay zero if there were no jobs
-	Jobs        int       `json:"jobs,omitempty"`        // that were recovered
-	Dead        int       `json:"dead,omitempty"`        // those of Jobs that had no attempt left
+	Jobs        int       `json:"jobs,omitempty"`        // how many jobs were recovered
+	Dead        int       `json:"dead,omitempty"`        // how many of these had no attempt left
 }
 
 // The values of Death.Why. In both cases the heartbeats had stopped. The witness is a second failure
@@ -42,7 +48,7 @@ const SilentLeases = 3
 // Node returns the name of the dead node.
 func (d Death) Node() string { return jobdata.NodeName(d.Session) }
 
-// Took returns the time from the last heartbeat to the recovery; 0 if one is unknown.
+// Took returns the time from the last heartbeat to the recovery, or 0 if either time is unknown.
 func (d Death) Took() time.Duration {
 	if d.LastBeat.IsZero() || d.RecoveredAt.IsZero() {
 		return 0
@@ -50,7 +56,8 @@ func (d Death) Took() time.Duration {
 	return d.RecoveredAt.Sub(d.LastBeat)
 }
 
-// NoteDeath notes that the node by has just marked a session dead. beat is its last heartbeat.
+// NoteDeath records that a session was just declared dead. beat is the session's last heartbeat, why is a value for
+// Death.Why, and by is the name of the node that has declared the death.
 func (c Store) NoteDeath(ctx context.Context, session string, beat int64, why, by string) error {
 	now, err := c.AskTime(ctx, jobdata.SharedName)
 	if err == nil {
@@ -59,8 +66,8 @@ func (c Store) NoteDeath(ctx context.Context, session string, beat int64, why, b
 	return store.Wrap("note a death", "", "", err)
 }
 
-// NoteRecovery notes that the node by has just recovered jobs of a session. It ignores a
-// session that signed off without jobs.
+// NoteRecovery records that the jobs of a session were just recovered. by is the name of the node that has
+// recovered them. NoteRecovery ignores a session that has stopped normally and left no jobs.
 func (c Store) NoteRecovery(ctx context.Context, session string, got Reclaimed, by string) error {
 	d := Death{Session: session, By: by, Jobs: got.Jobs(), Dead: got.Dead}
 	beat, err := c.Redis.ZScore(ctx, c.Keys.Shared("lost"), session).Result()
@@ -94,7 +101,7 @@ func parseDeaths(list []string) (out []Death) {
 		}
 		d.At, d.LastBeat, d.Why = cmp.Or(note.At, d.At, d.RecoveredAt), cmp.Or(note.LastBeat, d.LastBeat), cmp.Or(note.Why, d.Why)
 		d.Jobs, d.Dead = d.Jobs+note.Jobs, d.Dead+note.Dead
-		if !d.RecoveredAt.IsZero() && d.RecoveredAt.Before(d.At) { // both are noted at the same time
+		if !d.RecoveredAt.IsZero() && d.RecoveredAt.Before(d.At) { // the two notes were written at nearly the same time
 			d.At = d.RecoveredAt
 		}
 	}

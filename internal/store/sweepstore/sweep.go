@@ -13,8 +13,13 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// The operations of the sweeper. Each one carries its epoch; a queue that has seen a
-// higher one answers with a FencedError.
+// Some changes of jobs have no client that asks for them: a delayed job becomes due (Promote), the jobs of a
+// crashed node must run again (Reclaim), and a finished job's retention ends (Trim). The sweeper makes these
+// changes with the calls below.
+//
+// A sweeper can be replaced without noticing, for example while its process is suspended. So each of these calls
+// carries the sweeper's epoch, a number that rises with each election. A queue that has seen a higher epoch refuses
+// the call with a store.FencedError.
 
 // NewEpoch gives the holder of the sweeper lock a new epoch, a number by which queues refuse earlier
 // sweepers. It is higher than both the last epoch and seen. NewEpoch returns ErrLockLost if the value of the
@@ -36,7 +41,7 @@ type Promoted struct {
 	Next  time.Duration // until the next job is due, 0 if one is due now; negative if there is none
 }
 
-// PromoteBatch is the most that one Promote moves.
+// PromoteBatch is the most jobs that one call of Promote moves.
 const PromoteBatch = 100
 
 // Promote moves due jobs to waiting, at most PromoteBatch.
@@ -104,7 +109,7 @@ func (c Store) QueuesJoined(ctx context.Context, session string, queues []string
 	return known
 }
 
-// HeldBy walks the ids that a session holds in a queue.
+// HeldBy yields the ids of the active jobs that a session holds in a queue.
 func (c Store) HeldBy(ctx context.Context, queue, session string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		for e, err := range c.ActiveJobs(ctx, queue) {
@@ -124,16 +129,18 @@ type Reclaimed struct {
 	Known                             bool // the queue had already marked the session as gone
 }
 
-// Jobs returns how many moved.
+// Jobs returns how many jobs were recovered.
 func (r Reclaimed) Jobs() int { return r.Waiting + r.Delayed + r.Dead + r.Cancelled }
 
 // ReclaimBatch is the most ids that one Reclaim takes.
 const ReclaimBatch = 100
 
-// Reclaim marks a dead session as gone in a queue and then recovers the given jobs, if the
-// session holds them. Call it without ids before listing those jobs. node is the name for the
-// failure record. Large bodies take several steps; after an error the result covers the
-// completed steps.
+// Reclaim marks a dead session as gone in a queue, and then recovers those of the given jobs that the session still
+// holds. Call it once without ids before you list the session's jobs, so that the session cannot claim another job
+// after the list was read. node is the name that the jobs' histories show for the crash.
+//
+// Jobs with large bodies take several calls of the script. After an error, the result counts the jobs of the calls
+// that have succeeded.
 func (c Store) Reclaim(ctx context.Context, queue string, epoch int64, session, node string, ids []string) (Reclaimed, error) {
 	return c.ReclaimBlaming(ctx, jobdata.JobRef{}, queue, epoch, session, node, ids)
 }
@@ -164,7 +171,7 @@ func (c Store) ReclaimBlaming(ctx context.Context, culprit jobdata.JobRef, queue
 	}
 }
 
-// add counts a list of ids and their new places.
+// add counts the jobs in a reply of reclaim.lua, which lists each id with its new state.
 func (r *Reclaimed) add(moved store.Reply) {
 	for i := 0; i+1 < len(moved); i += 2 {
 		switch jobdata.State(moved.Str(i + 1)) {
@@ -181,23 +188,24 @@ func (r *Reclaimed) add(moved store.Reply) {
 	}
 }
 
-// TrimCursor says how far a trim has come through the queue's small hashes. The
-// zero value starts at their beginning.
+// TrimCursor says how far Trim has come in its scans of the queue's small hashes, so that the next call continues
+// there. The zero value starts at their beginning.
 type TrimCursor [3]string
 
 // Trimmed is the result of Trim.
 type Trimmed struct {
 	Forgotten  int      // jobs deleted after their retention, plus those in Dropped
 	Dropped    []string // ids of dead jobs that were deleted because the queue was above its limit
-	Young      int      // of them, those that were dead for less than 7 days
+	Young      int      // how many of the jobs in Dropped had been dead for less than 7 days
 	Excess     int      // dead jobs over the limit that the next Trim must look at
 	Swept      int      // old entries deleted, such as gone sessions, senders, minute counters, unique keys
 	UniqueKeys int      // unique keys that the queue had; a Trim checks about 200 of them
-	HasOutput  bool     // the queue has output of jobs, so it needs TrimOutput too
+	HasOutput  bool     // the queue has output of jobs, so it needs store.Store.TrimOutput too
 	Next       TrimCursor
 }
 
-// Trim deletes a bounded amount of expired data.
+// Trim deletes a bounded amount of what a queue no longer needs: jobs whose retention is over, dead jobs beyond the
+// queue's limit, and old bookkeeping entries.
 func (c Store) Trim(ctx context.Context, queue string, epoch int64, from TrimCursor) (Trimmed, error) {
 	return trimmed(c.RunAsSweeper(ctx, store.TrimScript, queue, trimArgs(queue, epoch, from)))
 }

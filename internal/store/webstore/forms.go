@@ -1,5 +1,7 @@
-// Package webstore keeps in Redis what the dashboards of all nodes must agree on: which forms have acted, and which
-// logins have ended. All its writes also work on a full Redis, because an operator needs the dashboard to free memory.
+// Package webstore keeps in Redis what the dashboards of all nodes must agree on: which forms have already been
+// submitted, and which logins have ended. Two requests of one browser can reach different nodes, so the memory of
+// one node is not enough. All writes of this package also work on a full Redis, because an operator needs the
+// dashboard to free memory.
 package webstore
 
 import (
@@ -9,13 +11,17 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// FormsKept is how long Redis remembers that a form has acted.
+// A browser can send the same form twice, for example after a double click, and the form's action must still run
+// only once. So a node claims the form's id before it runs the action, and stores the outcome afterwards. A second
+// request finds that record, and does not run the action again.
+
+// FormsKept is how long Redis remembers that a form was submitted.
 const FormsKept = time.Hour
 
-// Store has the calls of this package.
+// Store adds the calls of this package to a [store.Store].
 type Store struct{ *store.Store }
 
-// Of returns the calls for a store.
+// Of returns the calls of this package for the namespace of owner.
 func Of(owner store.Owner) Store { return Store{store.Of(owner)} }
 
 func (s Store) formKey(id string) string { return s.Keys.Shared("form:" + id) }

@@ -9,11 +9,16 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
+// When a user logs out of the dashboard on one node, the login must stop working on all other nodes too. So each
+// node adds its logouts to a shared sorted set, and reads the logouts of the other nodes from there. A session in
+// this file is a login to the dashboard, and not the session of a node.
+
 // Logouts maps the id of each session whose user has logged out to the time of its login, in milliseconds.
 type Logouts map[string]int64
 
-// ExchangeLogouts stores more logouts, and returns the most logouts with the newest logins. It deletes the others. The
-// list expires when no logout has been added for keptFor.
+// ExchangeLogouts adds the logouts in more to the shared set, and returns the contents of the set. The argument
+// most limits the size of the set: the logouts with the newest logins stay, and the others are deleted. The whole
+// set expires when no logout has been added for keptFor.
 func (s Store) ExchangeLogouts(ctx context.Context, more Logouts, most int, keptFor time.Duration) (Logouts, error) {
 	key := s.Keys.Shared("logouts")
 	if len(more) > 0 {
