@@ -7,10 +7,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
-// A pull worker is a program that gets its jobs from a node over HTTP, as Python and TypeScript workers do. It
-// polls only one node at a time. Another node that meets a job of its kind has no handler for that job, and could
-// conclude that nobody runs the kind. So the polled node leaves a mark in Redis for each such kind, which expires
-// 10 minutes after the last poll.
+// A pull worker is a program that gets its jobs from a node over HTTP, as Python and TypeScript workers do. Its
+// poll reaches only one node. Another node that claims a job of the worker's kind has no handler for that job, and
+// could conclude that nobody runs the kind. So the polled node leaves a mark in Redis for each such kind, which
+// expires after 10 minutes without a poll.
 
 // PulledFor is how long nodes leave a kind to pull workers after a pull worker has last asked for that kind.
 const PulledFor = 10 * time.Minute

@@ -11,10 +11,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// Circuit breakers need to know how long a pull worker has been running, for example to notice that a deploy is
-// going on. A single node cannot tell, because a worker that is new to this node may have polled another node for
-// days. So the nodes store the time of each worker's first poll in Redis, where the time that was stored first
-// stays.
+// Circuit breakers need to know when a pull worker has started. For example, a worker that starts right after a
+// crash may be the crashed program under a new name. A single node cannot tell, because a worker that is new to
+// this node may have polled another node for days. So the nodes store the time of each worker's first poll in
+// Redis, and the first time that is stored for a worker stays.
 
 // FirstPollKept is how long Redis keeps the time of a worker's first poll after the last call of
 // ShareFirstPolls that named the worker.

@@ -7,7 +7,7 @@
 --       5 kind (the new one)
 --       6 priority (the new one), then k to apply kept_after_repair. For a transfer, arrive.lua applies it
 --       7 payload (the new one, after a '=')
---       8 version (the job must still have this version: see EditVersion)
+--       8 version (the job must still have this version: see jobdata.EditVersion)
 --       9 target (the queue to move to)  10 token (identifies the transfer)  11 source (the name of this queue)
 --       12 room (the bytes of memory that a transfer may use)
 --       then per job: id, optionally followed by pairs ' <old option> <new option>' to replace in its header.

@@ -3,7 +3,8 @@
 -- ARGV  1 kept_ms  then 6 per item: kind  first_ms  last_ms  errors (0 if the kind has completed)  job  error
 -- REPLY OK ms
 -- AGAIN counts twice, so nobody repeats it
--- WHY   kinderrors.go has the format. A completion on any node, also of an older release, shows in worked and makes
+-- WHY   historystore/kinderrors.go has the format.
+--       A completion on any node, also of an older release, shows in worked and makes
 --       earlier errors void. A new kind in a full hash replaces a random one. It works when Redis is full.
 local MAX_ERROR_KINDS, SEVERAL_JOBS, CLOCK_TOLERANCE_MS = 200, '*', 60000
 local known_kinds = call('HLEN', kinderrors)

@@ -3,7 +3,7 @@
 -- ARGV  1 count (the size of the sample; a smaller queue is read completely)
 -- REPLY OK ms size (the number of all jobs in the queue) kinds (kind jobs bytes ..., for the sample)
 -- AGAIN A repeat reads another sample, and gives about the same result.
--- WHY   Client.Kinds and the dashboard show which kinds use the memory of a queue. Reading every job of a large queue
+-- WHY   queuestore.Store.Kinds shows which kinds use the memory of a queue. Reading every job of a large queue
 --       would block Redis, so the script reads a sample, and the caller scales the counts up. The sample ends early
 --       after 4 MiB of bodies. Only the sums leave Redis.
 local ids, read = call('HRANDFIELD', jobs, ARGV[1]), 0

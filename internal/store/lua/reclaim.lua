@@ -30,7 +30,7 @@ local entry, listening = opened(logged), has_listener(listened_until)
 local mark = not holder or string.sub(holder, 1, 4) ~= 'gone'
 if entry and mark then note(entry, 'gone', session) end
 
--- free ends the error line of a crash that has cost no attempt. internal/store/attempts.go reads this text.
+-- free ends the error line of a crash that has cost no attempt. jobdata/history.go reads this text.
 local free = ', no attempt spent"'
 
 -- verdict returns whether a crash costs an attempt, whether the job must end as dead, and the text of its error
@@ -45,7 +45,7 @@ local function verdict(id, stalls, allowed)
 end
 
 -- stall adds a crash to record, a job's value of tries. It returns whether the job is dead, how many crashes the
--- job has seen, and the new record. The record has the form that nodes write (see internal/store/attempts.go), with
+-- job has seen, and the new record. The record has the form that nodes write (see jobdata/history.go), with
 -- up to ten error lines, the newest first.
 local function stall(id, record, allowed)
   local before, stalls, count, lines = match(record, '^(%d+) (%d+) %d+ (%d+)\n?(.*)$')

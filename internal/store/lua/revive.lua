@@ -88,7 +88,7 @@ local function without_values(id, body)
   return body
 end
 
--- with_retry_mark adds the mark of a retry to the third field of a failure's line: see attempts.go.
+-- with_retry_mark adds the mark of a retry to the third field of a failure's line: see jobdata/history.go.
 local function with_retry_mark(before, notes)
   local _, separators = string.gsub(notes, ';', '')
   return separators < 5 and before .. notes .. string.rep(';', 5 - separators) .. 'r'

@@ -13,8 +13,8 @@
 --         A  the job may add jobs to its flow, and so cannot save values
 -- AGAIN A repeat gives the same reply. A save with a lower number changes nothing.
 -- WHY   A long job saves values as checkpoints, so that its next attempt can resume from them after a crash.
---       savedvalues.go describes their format. Only the token of the job's current attempt may write, so a worker that
---       has lost the job changes nothing. Like the report of a result, a save works on a full Redis.
+--       jobdata/savedvalues.go describes their format. Only the token of the job's current attempt may write, so a
+--       worker that has lost the job changes nothing. Like the report of a result, a save works on a full Redis.
 --
 --       A read turns each wait whose deadline has passed into the signal null. So a late signal cannot change an
 --       outcome that the handler has already seen.
@@ -49,7 +49,7 @@ end
 
 -- forgiven is called when an attempt saves its first new value, which shows that the job advances. It resets the
 -- job's count of interruptions in a row, and its count of crashes unless the job has had 100 errors. It returns the
--- new value of tries, or false if that is unchanged. AttemptHistory.advanced has the same rule.
+-- new value of tries, or false if that is unchanged. jobdata.AttemptHistory.Advanced has the same rule.
 local function forgiven(record)
   local reset = string.gsub(record, '(\n%d+ %d+ %S+ interrupted%p)%d+', '%10', 1)
   if tonumber(match(record, '^%d+ %d+ %d+ (%d+)') or 0) < 100 then reset = string.gsub(reset, '^(%d+) %d+', '%1 0') end

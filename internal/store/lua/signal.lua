@@ -13,7 +13,7 @@
 --         M  there would be too many names
 -- AGAIN A repeat with the same JSON returns O, as long as the job has not ended.
 -- WHY   A job can wait for a signal, such as an approval, and is delayed until the deadline of that wait. Another
---       program sends the signal with this script. savedvalues.go describes how signals and waits are stored.
+--       program sends the signal with this script. jobdata/savedvalues.go describes how signals and waits are stored.
 --
 --       A signal may arrive before the job waits for it. It is stored anyway, and the exchange looks for it when it
 --       opens the wait (open_wait in values.lua), so no signal is lost in between.

@@ -60,8 +60,8 @@ type ScheduleRun struct {
 	State   jobdata.State // "" if the job was deleted before its outcome was recorded
 	Expired bool          // it was cancelled because it could not start in time
 
-	// Node and Duration describe the last attempt, while the job is active or kept. Only queue.Client.Schedule sets
-	// them.
+	// Node and Duration describe the last attempt, while the job is active or kept. Only
+	// Client.Schedule sets them.
 	Node     string
 	Duration time.Duration
 

@@ -28,7 +28,8 @@
 --           has not started.
 --         - '+<size> ' and so many bytes of output: '<flags>[<note>] <enqueued ms> <total>', log lines (see appended in
 --           prelude.lua), a tab and the result. The flag e announces the job's end, and p deletes its progress. With
---           the flag a, '<size> ' and so many bytes for adds stand before the result. lastattempt.go explains the note.
+--           the flag a, '<size> ' and so many bytes for adds stand before the result.
+--           jobdata/output.go explains the note.
 --         - '#' and the job's field in the hash unique, for a unique job.
 -- REPLY OK|GONE ms, where GONE means that the session was declared dead. These parts follow; an empty part may be '',
 --       or missing at the end:
@@ -71,7 +72,7 @@ local NO_SESSION, MODE_BYE, MODE_POLL = '-', '1', 'w'
 -- The parts of result j are ARGV[RESULT_SIZE * j + RESULT_ID] and so on.
 local RESULT_SIZE, RESULT_ID, RESULT_TOKEN, RESULT_ACT = 3, 5, 6, 7
 
--- The verb of a result says how its attempt has ended. Outcome in claim.go has the same letters.
+-- The verb of a result says how its attempt has ended. jobdata.Outcome has the same letters.
 local VERB_COMPLETE = 'C' -- the job is kept for delay_ms; with the class CLASS_HEADER_ONLY only its header
 local VERB_RETRY = 'R' -- it failed, and runs again after delay_ms
 local VERB_DEAD = 'D' -- it failed for the last time
@@ -84,7 +85,7 @@ local VERB_LAST_STALL = 'K' -- it stalled or was interrupted, and has no attempt
 local VERB_CANCEL = 'X' -- only in the log: it was cancelled or replaced while it ran
 local CLASS_HEADER_ONLY = 'h'
 
--- The verdict is the answer to a result. Ack in claim.go has the same letters.
+-- The verdict is the answer to a result. Ack in progressreport.go has the same letters.
 local VERDICT_SETTLED = 'O'
 local VERDICT_CANCELLED = 'X' -- settled, but the job has ended as cancelled
 local VERDICT_STALE = 'S' -- refused: another attempt owns the job, or the job has ended
