@@ -66,9 +66,9 @@ type (
 	//	Meta       Meta          // the key-value metadata that the job was enqueued with
 	//	Flow, Step string        // the id of the job's flow and the name of its step, or "" outside a flow
 	//
-	//	func HoldGroup(d time.Duration)
 	//	func Now() time.Time
 	//	func Backoff() Backoff
+	//	func HoldGroup(d time.Duration)
 	//	func Progress(fraction float64, text string)
 	//	func Log(line string)
 	//	func Result(v any) (err error)

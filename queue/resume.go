@@ -26,9 +26,9 @@ var ErrMove = jobrun.ErrMove
 //
 // It has:
 //
-//	Values  map[string]json.RawMessage
-//	Signals map[string]json.RawMessage // null: the wait has timed out
-//	Waits   map[string]time.Time       // the deadlines
+//	Values  map[string]json.RawMessage // the values that the handler has saved
+//	Signals map[string]json.RawMessage // the signals that the job has received; null if the wait has timed out
+//	Waits   map[string]time.Time       // the deadline of each wait that has not ended
 //
 //	func All() map[string]json.RawMessage
 type Saved = jobdata.Saved
