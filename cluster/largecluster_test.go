@@ -212,7 +212,9 @@ func TestGossipCalmsDownAfterAllHadNews(t *testing.T) {
 		for i := range size {
 			nodes = append(nodes, e.start(fmt.Sprint("10.0.0.", i+1), Config{Name: fmt.Sprint("node-", i), Preset: WAN, Seeds: []string{"10.0.0.1"}}))
 		}
-		within(t, time.Minute, "all see all", func() bool { return allSee(nodes, size) })
+		// Gossip picks its receivers at random, so about one run in 150 leaves a member without the news of a join. The
+		// next full exchange repairs that. With this preset, a member begins its first one after one to two minutes.
+		within(t, 150*time.Second, "all see all", func() bool { return allSee(nodes, size) })
 		for _, p := range nodes {
 			p.Update(Meta{Draining: true})
 		}
