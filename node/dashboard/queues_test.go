@@ -72,7 +72,8 @@ func TestEndingASilenceThatHasJustEndedSucceeds(t *testing.T) {
 	c.until("/", "Nobody can run")
 	c.post("/silence?key=unserved:mail").confirm("for", "2h").want(200)
 	c.until("/", "1 silenced problem")
-	if !must(admin.Operator{Client: c.jobs}.Unsilence(t.Context(), "mail", "unserved:mail")) {
+	other := admin.Operator{Client: c.jobs, Recorded: func([]store.AuditEntry, error) {}}
+	if !must(other.Unsilence(t.Context(), "mail", "unserved:mail")) {
 		t.Fatal("the problem was not silenced")
 	}
 	c.post("/unsilence?key=unserved:mail").want(200)

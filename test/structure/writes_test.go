@@ -17,7 +17,7 @@ var mayBeRefused = map[string]string{
 	"internal/store.ForceTx":                    "it repeats the writes behind an opener",
 	"internal/store.AdmitQueue":                 "it comes before an enqueue, which is refused too",
 	"internal/store.CheckRights":                "the first heartbeat writes the same key",
-	"internal/store.KeepLog":                    "only tests and chaos runs keep a log",
+	"internal/store/logstore.KeepLog":           "only tests and chaos runs keep a log",
 	"internal/store/bulkstore.lockFlow":         "it comes before a revival, which is refused too",
 	"internal/store/historystore.foldInto":      "the history catches up later",
 	"internal/store/historystore.sendLongest":   "its caller runs it inside Force",

@@ -91,7 +91,7 @@ func millis(ms int64) time.Time { return time.UnixMilli(ms).UTC() }
 func (j *job) group() string { return cmp.Or(j.Group, queue.NoGroup) }
 
 // scene holds the facts about a queue that judge needs in addition to the job itself.
-type scene struct { // of its counts, only Active is set
+type scene struct {
 	queue.QueueInfo // without counts, but with Active
 	served          Served
 	now             time.Time

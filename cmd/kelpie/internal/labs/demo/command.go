@@ -73,11 +73,12 @@ inside this process. Everything listens on 127.0.0.1 and free ports, and nothing
 is left behind, also after Ctrl-C. The nodes serve the HTTP API without a token.
 The first line has the address of a dashboard; its page Nodes shows the kills.
 
-The closing table is based on the results of enqueue and on the requests that
-arrived, not on the nodes' own counters. On a real server each recovery must take
-less than 3 s, and first deliveries must be less than 20 ms late (p99). Lateness
-is not judged if the machine's own timers are late. Exit code 0: nothing was lost
-and all promises held; 1: some promise did not hold; 65: bad input.`,
+The closing table is based on the results of enqueue, on the requests that
+arrived and on the jobs in Redis, not on the nodes' own counters. On a real
+server each recovery must take less than 3 s, and first deliveries must be less
+than 20 ms late (p99). Lateness is not judged if the machine's own timers are
+late. Exit code 0: nothing was lost and all promises held; 1: some promise did
+not hold; 65: bad input.`,
 		Example: `  kelpie demo
   kelpie demo --json 2>/dev/null
   kelpie demo --input webhooks.jsonl   # {"event": "order.created", "payload": {...}} a line`,
