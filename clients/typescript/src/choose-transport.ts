@@ -3,7 +3,8 @@
 // In Node.js a call of fetch costs ten times as much CPU as a call over the socket transport. But mocks, tracers
 // and proxies hook into fetch, and would miss requests that bypass it. So the client checks before each call
 // whether the application has such a hook, and uses fetch if it has. Other runtimes use fetch too. The options
-// `ca`, `cert` and `proxy` need the socket transport.
+// `ca`, `cert` and `proxy` override both rules, because they need the socket transport. The option `fetch`
+// overrides everything.
 
 import { socketTransport } from "./socket-transport.js";
 import { fetchTransport, type Route, type Transport } from "./transport.js";
@@ -29,7 +30,7 @@ export function chooseTransport(route: Route, custom: typeof fetch | undefined):
   return { transport: (request) => (usesSockets() ? bySocket : byFetch)(request), usesSockets };
 }
 
-/** Other runtimes imitate `process`, but not all of node:net. */
+/** Checks for Node.js itself, because other runtimes imitate `process` but not all of node:net. */
 function isNode(): boolean {
   const agent = globalThis.navigator?.userAgent ?? "";
   return agent.startsWith("Node.js") && typeof globalThis.process?.getBuiltinModule === "function";

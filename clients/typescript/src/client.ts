@@ -1,3 +1,7 @@
+// The class `Kelpie`, through which an application enqueues jobs and manages queues, flows and schedules. It holds
+// what these calls share: the list of nodes (Kelpie's servers), the enqueue hooks and the trace context. Most
+// methods only check their arguments, and leave the work to another file, such as enqueue.ts or flow.ts.
+
 import { chooseTransport } from "./choose-transport.js";
 import { type ConnectionOptions, connectionOf } from "./connection.js";
 import type { Arguments, Definition, JobDefinition, JobRequest, Overrides } from "./definition.js";
@@ -147,7 +151,8 @@ export class Kelpie {
   /**
    * Enqueues any number of jobs in bulk, and returns their handles in the same order. The call is not atomic: if a
    * job is rejected, the others are still stored. Only later jobs of the same strictly ordered group fail with it.
-   * @throws EnqueueManyError if any job fails. It contains the handle or the error of each job
+   * @throws EnqueueManyError if any job fails. It contains the handle or the error of each job. But if a server
+   * refuses the first request as a whole, as for a wrong token, that ApiError is thrown instead
    * @example
    * ```ts
    * const emails = ["ada@example.org", "bob@example.org"];
@@ -252,12 +257,12 @@ export class Kelpie {
     return this.#call(method.toUpperCase(), path, toJson(body, { bigint: true }), options);
   }
 
-  /** @internal For the thread of a worker. */
+  /** @internal Returns the connection settings, with which a worker makes its own requests. */
   connection(): Connection {
     return this.#connection;
   }
 
-  /** @internal For the test helper. */
+  /** @internal Runs the enqueue hooks on a job, for `TestKelpie.enqueueStep`. */
   applyHooks(job: JobRequest): JobRequest {
     return this.#hooks.apply(job);
   }

@@ -1,3 +1,7 @@
+// Turns the options of `new Kelpie()` and variables such as KELPIE_API into the settings with which the client
+// reaches its nodes (Kelpie's servers). The settings are checked here, so that a malformed address, token or
+// certificate throws when the client is created, and not at its first call.
+
 import { authoritiesOf } from "./authorities.js";
 import { type Duration, millis } from "./duration.js";
 import type { Connection } from "./nodes.js";

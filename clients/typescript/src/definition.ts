@@ -1,3 +1,7 @@
+// A producer and a worker must agree on the name, payload and options of a job type. `defineJob` puts these into
+// one definition that both import, so that the compiler can check both sides. The second half of the file validates
+// a payload with the definition's schema, and encodes jobs as the JSON that nodes (Kelpie's servers) take.
+
 import { brand } from "./brand.js";
 import { parseJson, toJson } from "./json.js";
 import { metaFirst } from "./meta.js";
@@ -145,7 +149,7 @@ export function validateNow(schema: StandardSchema, payload: unknown): unknown {
   return dataOf(checked.issues && payload === undefined ? judge({}) : checked);
 }
 
-/** @internal A payload does not fit. The messages of a schema may quote it, and the paths of the fields do not. */
+/** @internal A payload does not fit its schema. The message may quote the payload, but `paths` only names fields. */
 export class SchemaError extends TypeError {
   readonly paths: string[];
 

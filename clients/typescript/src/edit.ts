@@ -1,4 +1,5 @@
-// The changes of an edit or a copy of a stored job.
+// Builds the request body for `JobHandle.edit` and `JobHandle.copy`, which accept the same changes. A node does not
+// know a job's schema, so a new payload is validated here. Otherwise a mistake would show only when the job runs.
 
 import { type Definition, validate } from "./definition.js";
 import { parseJson, toJson } from "./json.js";
@@ -32,7 +33,7 @@ export async function encodeChanges(changes: JobChanges, definition: Definition 
     const warnOfChanges = checkData(definition?.kind ?? "from an edit or a copy", data);
     warnOfChanges(definition?.schema && { value: await validate(definition.schema, payload) });
   }
-  // In set_payload, null keeps the old one.
+  // A null in set_payload would keep the old payload, so the payload null is sent as base64.
   const payload = data === null ? { set_payload_base64: btoa("null") } : { set_payload: data };
   return toJson({ ...fields, ...payload }, { bigint: true }) as string;
 }

@@ -72,7 +72,8 @@ export async function enqueueOne<Result>(
 
 /**
  * Stores many jobs, and returns their handles. If some fail, it throws an EnqueueManyError with the outcome of each
- * job. Once a whole request has failed, the later requests are not sent.
+ * job. Once a whole request has failed, the later requests are not sent. If a node refuses the first request as a
+ * whole, that ApiError is thrown instead.
  */
 export async function enqueueAll(
   api: Api,

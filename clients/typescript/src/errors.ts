@@ -1,3 +1,7 @@
+// The errors that calls to Kelpie throw, with a class for each case that a caller may handle. The main difference
+// is between Unavailable (nothing was changed), OutcomeUnknown (the call may have taken effect) and ApiError (a
+// server has refused the call).
+
 import { brand } from "./brand.js";
 import type { JobHandle } from "./handle.js";
 
@@ -13,7 +17,7 @@ export interface Problem {
   detail: string;
   errors?: { location: string; message: string }[];
   state?: string;
-  /** @internal Of the job that was not found. */
+  /** @internal The id of the job that was not found. */
   id?: string;
 }
 

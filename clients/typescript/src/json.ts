@@ -1,8 +1,9 @@
-// Reads and writes the JSON of payloads and results without changing a value silently.
+// Reads and writes the JSON of payloads and results, and guards against the worst changes that JSON makes silently.
 //
-// The built-in functions do change values. JSON.parse rounds an integer above 2^53, such as a 64-bit id from a Go
-// program. JSON.stringify writes NaN as null, and a Map as {}. Here such an integer becomes a bigint, and a value
-// that would be lost throws an error. The end of the file keeps requests within the size that nodes accept.
+// JSON.parse rounds an integer above 2^53, such as a 64-bit id from a Go program. JSON.stringify writes NaN as
+// null, and a Map as {}. Here such an integer becomes a bigint, and NaN or a Map throws an error. Other changes,
+// such as a Date that becomes a string, are left to values.ts. The end of the file keeps requests within the size
+// that nodes accept.
 
 import { TooLarge } from "./errors.js";
 
@@ -37,8 +38,9 @@ export function parseJson(text: string): unknown {
 }
 
 /**
- * Like JSON.stringify, but throws a TypeError for a value that would be lost. A number above 2^53
- * gets an exponent, so that no reader takes it for an exact integer.
+ * Like JSON.stringify, but throws a TypeError for the values that `lostInJson` lists. With the option `bigint`, a
+ * bigint is written as an integer instead. A number above 2^53 gets an exponent, so that no reader takes it for an
+ * exact integer.
  */
 export function toJson(value: unknown, { bigint }: { bigint: boolean }): string | undefined {
   return JSON.stringify(value, (key, part: unknown) => {

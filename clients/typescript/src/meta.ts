@@ -88,7 +88,7 @@ function fittingPairs(given: Meta, hooked: unknown): Meta {
 }
 
 const warnedKeys = new Set<string>();
-const mostWarnedKeys = 20; // keys may come from outside and never repeat
+const mostWarnedKeys = 20; // a limit is needed because keys may come from outside, and never repeat
 
 function warnOfPair(key: string, fault: string): void {
   if (warnedKeys.size === mostWarnedKeys) return;

@@ -1,4 +1,7 @@
-// Makes the statement that adds jobs to an outbox table.
+// Lets an application enqueue a job only if its own database transaction commits. A normal enqueue cannot be rolled
+// back, and an enqueue after the commit is lost in a crash. So the application inserts the job as a row of an
+// outbox table, and the *relay* in a node enqueues the committed rows. This file checks the job and builds that
+// INSERT.
 
 import { encodeParts, type JobRequest, validateNow } from "./definition.js";
 import { millis } from "./duration.js";
@@ -97,7 +100,8 @@ export class Outbox {
       const uuid = crypto.randomUUID();
       ids.push(request.options?.id ?? uuid);
       args.push(uuid, ...columnsOf(this.#hooks.apply(request), trace));
-      return `(${this.#dialect === "postgres" ? "CAST(? AS uuid)" : "?"}, ?, ?, ?, ?)`; // some drivers bind text
+      // the cast is for drivers that bind each string as text
+      return `(${this.#dialect === "postgres" ? "CAST(? AS uuid)" : "?"}, ?, ?, ?, ?)`;
     });
     const text = `INSERT INTO ${this.#table} (uuid, kind, queue, payload, options) VALUES ${rows.join(", ")}`;
     const parts = text.split("?");
@@ -141,7 +145,8 @@ const lasts = (days: number): Rule => [
 const name = matches(/^(?!(\.\.?|cluster)$)[\w.-]{1,100}$/, '1 to 100 of A-Z a-z 0-9 . _ -, and not "cluster"');
 const key = matches(/^[!-~]{1,100}$/, "1 to 100 printable ASCII characters without space");
 
-// The rules of a node. A row that breaks one fails only in the relay, after the commit.
+// A node's rules for each field. They are checked here because a bad row would otherwise fail only in the relay,
+// after the commit.
 const rules: Record<string, Rule> = {
   kind: name,
   queue: name,

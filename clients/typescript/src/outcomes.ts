@@ -1,3 +1,7 @@
+// An ordinary error in a handler fails the attempt, and the job is retried after its backoff. With the errors here,
+// a handler chooses another outcome: no retry at all, a retry after its own delay, or a later run that is no
+// failure.
+
 import { brand } from "./brand.js";
 import { type Duration, millis } from "./duration.js";
 

@@ -1,3 +1,6 @@
+// Lets a program operate a queue: count its jobs, pause or limit it, and retry its dead jobs. The nodes (Kelpie's
+// servers) apply each change, so it holds for all workers of the queue and not only for this process.
+
 import { type Duration, durationText } from "./duration.js";
 import { OutcomeUnknown, Unavailable } from "./errors.js";
 import { type Api, segment } from "./handle.js";
@@ -104,7 +107,8 @@ export class QueueHandle {
     const count = { method: "POST", path: `${this.#path}/dead/retry`, body: JSON.stringify(filter), signal, read };
     if ((await nodes.repeat(count, retryFor)).jobs === 0) return 0;
 
-    // Jobs may die after the count. A repeat could retry a job that has died again, so there is only one round.
+    // More jobs may die after the count, so `expect` allows any number. The call is not repeated after a lost
+    // answer, because a repeat could retry a job that has died again.
     const body = JSON.stringify({ ...filter, expect: Number.MAX_SAFE_INTEGER });
     const tries = new Tries();
     const answer = await nodes.round({ ...count, body, unsafe: true, timeout: longestRetry }, tries);
@@ -126,7 +130,7 @@ export class QueueHandle {
   }
 }
 
-/** A node takes an empty filter for none. */
+/** Refuses an empty filter, which a node would treat as no filter, and so retry all dead jobs. */
 function filled(name: string, text: string): string {
   if (text === "") throw new TypeError(`${name} "": leave it out to take all jobs`);
   return text;

@@ -1,3 +1,7 @@
+// A schedule enqueues a job at fixed times, as cron does. An application can set one directly with
+// `Kelpie.setSchedule`, or declare it with `defineSchedule` (sync.ts). Both ways share these options and their
+// encoding.
+
 import { encodeJob, type JobRequest } from "./definition.js";
 import { type Duration, durationText } from "./duration.js";
 import type { Meta } from "./meta.js";

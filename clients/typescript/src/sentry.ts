@@ -1,3 +1,7 @@
+// A worker catches the errors of its handlers, so Sentry would not see them as uncaught errors. `install` reports
+// them, together with the job. The application passes in its own Sentry SDK, so that this package does not depend
+// on Sentry.
+
 import type { Job } from "./worker/job.js";
 import type { Worker } from "./worker/worker.js";
 

@@ -11,7 +11,11 @@
 import { takeBatch } from "./json.js";
 import { type Call, failed, type Nodes, Tries } from "./nodes.js";
 
-/** The answer for one job. */
+/**
+ * A node's answer for one job. `duplicate`: another job has the unique key. `not_kept`: that job will keep no result.
+ * `differs`: the idempotency key belongs to a job with other content. `stops_group`: the job is missing in its group,
+ * so in a strict order no later job of that group may be sent.
+ */
 export interface Stored {
   id: string;
   duplicate?: boolean;
@@ -58,7 +62,10 @@ const mostRequests = 2;
 const longestShared = 64 << 10; // a larger job would only delay the others
 const longestHold = 1000; // a node asks for 1 s
 
-/** The real timers, so that fake timers in an application's tests do not stop its enqueues. Only Node.js shares. */
+/**
+ * The real timers, so that fake timers in an application's tests do not stop its enqueues. A runtime without Node's
+ * modules lacks them, but does not share requests either.
+ */
 const { setImmediate: soon, setTimeout: later } = globalThis.process?.getBuiltinModule?.("node:timers") ?? {};
 
 export class Sharing {

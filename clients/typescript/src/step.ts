@@ -1,4 +1,6 @@
-// The steps of a flow that has not started yet, and the flow file that they make.
+// Describes the steps of a flow (a workflow of jobs), before `Kelpie.startFlow` sends them. A node gets the whole
+// flow in one request, as a *flow file* of JSON lines: one line that defines each step, and for a batch one more
+// line for each payload. A Step is encoded only at the start, because the client's hooks may add metadata then.
 
 import { encodeJob, encodePayload, type JobDefinition, type JobRequest } from "./definition.js";
 import { type Hooks, metaFirst } from "./meta.js";
@@ -36,7 +38,7 @@ const linkFields: FieldTable<StepLinks> = {
   addsTo: (names) => ({ adds_to: [names].flat() }),
 };
 
-/** A definition may have these for its jobs outside of flows. JSON omits them. */
+/** Removes these options of a definition from a step, because the flow itself keeps the results of its jobs. */
 const keptByFlow = { await: undefined, retention: undefined };
 
 /** A step of a flow (a workflow of jobs), for `Kelpie.startFlow`. Create it with `Step.job` or `Step.batch`. */
@@ -81,7 +83,7 @@ export class Step {
     const links = translate(linkFields, { after, inputs, when, addsTo });
     const merged = mergeOptions(options, own);
     const fields = { step: name, kind, batch: true, ...jobFields(merged), ...links, ...keptByFlow };
-    const all = [...payloads]; // a start may be repeated
+    const all = [...payloads]; // copied, because an iterator can be read only once and the step may be used again
     return new Step(name, async (hooks) => {
       const { meta } = jobFields({ meta: hooks.apply({ kind, options: merged }).options?.meta });
       const lines = [metaFirst({ ...fields, meta })];
@@ -90,7 +92,7 @@ export class Step {
     });
   }
 
-  /** @internal Returns its lines of a flow file. */
+  /** @internal Returns the step's lines of the flow file. */
   encode(hooks: Hooks): Promise<string> {
     return this.#encode(hooks);
   }

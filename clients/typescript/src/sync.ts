@@ -1,4 +1,7 @@
-// Schedules that are declared with the code, and the call that puts them in force.
+// Lets an application keep its schedules in its code, so that they are deployed with it. `defineSchedule` only
+// describes a schedule. A *sync* then sends all schedules of the application in one request, and the node also
+// removes those that the code does not declare. Each sync carries a revision, so that an older deploy cannot undo a
+// newer one.
 
 import { brand } from "./brand.js";
 import type { JobDefinition, JobRequest, Overrides } from "./definition.js";

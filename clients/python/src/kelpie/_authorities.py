@@ -1,4 +1,9 @@
-"""Reads ca_file, which names a file or holds the certificates themselves."""
+"""Loads the certificate authorities (CAs) that the client trusts when it reaches nodes over TLS.
+
+Nodes often have a certificate from a private CA, which the user gives in `ca_file` or KELPIE_CA.
+The value is the path of a file, the text of a PEM file, or the single word that Kelpie prints,
+which is DER in base64url.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +38,7 @@ def trusting(ca_file: str | os.PathLike[str] | None) -> ssl.SSLContext:
 
 
 def _inline(value: str) -> str | bytes:
-    """Return the text of a PEM file as it is, or the word that Kelpie prints as DER."""
+    """Decode certificates that were given as text: PEM stays as it is, and a word becomes DER."""
     word = value.strip("\"'` \t\r\n")  # a file of variables may pass on its quotes and line ends
     if "-----BEGIN" in word:
         return word

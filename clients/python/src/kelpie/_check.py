@@ -83,7 +83,7 @@ def log_change(what: str, name: str, value: Any, remedy: str = _USE_TASK) -> Non
 
 
 def cause_of(error: Exception) -> str:
-    """Describe an error for a message. Other errors may quote a value, so give only their type."""
+    """Describe an error for a message. Most errors may quote a value, so give only their type."""
     return str(error) if isinstance(error, DecodeError | NameError) else type(error).__name__
 
 

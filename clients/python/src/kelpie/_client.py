@@ -6,9 +6,9 @@ repeat means. For example, a node stores a job with the id "a", and its answer i
 is refused because job "a" exists, and the caller must still see a success.
 
 Each call collects its failed tries in a list `failures`, and `_applied(failures)` says whether one
-of them may have taken effect. If no node answers in time, the call raises OutcomeUnknown in that
-case, and otherwise Unavailable. A call that would do harm twice, such as `copy`, is not repeated
-after a lost answer.
+of them may have taken effect. If no node answers in time, a call that changes something raises
+OutcomeUnknown in that case, and otherwise Unavailable. A call that would do harm twice, such as
+`copy`, is not repeated after a lost answer.
 """
 
 from __future__ import annotations

@@ -5,8 +5,8 @@ turns such values into plain JSON, which keeps no trace of their types. So the r
 task's annotations: `decoder(list[date])` returns a function that turns `["2030-01-02"]` into a list
 of dates, and raises DecodeError for anything else.
 
-The errors name the field and the expected type. They never quote a value, because they end up in
-logs and a payload may be secret.
+The errors name the field and the expected type. They quote no value, because they end up in logs
+and a payload may be secret. The exception is a message from Pydantic, which is passed on as it is.
 """
 
 from __future__ import annotations

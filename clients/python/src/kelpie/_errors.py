@@ -1,4 +1,9 @@
-"""The errors that calls raise. Each can be pickled, so it can leave a process pool."""
+"""The errors that calls to Kelpie raise, with a class for each case that a caller may handle.
+
+The main difference is between Unavailable (nothing was changed), OutcomeUnknown (the call may have
+taken effect) and APIError (a node has refused the call). Each error can be pickled, so that it can
+leave a process pool.
+"""
 
 from __future__ import annotations
 
@@ -122,7 +127,11 @@ class JobGone(KelpieError):
 
 
 class ResultNotKept(KelpieError):
-    """The job has no result to wait for, because it lacks `keep_result=True` or a `retention`."""
+    """The job has no result to wait for.
+
+    Usually it lacks `keep_result=True` or a `retention`. Or its task does not keep results by
+    default, and has returned a value that is too large or not JSON.
+    """
 
 
 class DecodeError(KelpieError):

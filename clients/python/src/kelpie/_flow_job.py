@@ -1,4 +1,8 @@
-"""The jobs of a flow: those that a handler reads, and those that it adds."""
+"""Lets the handler of a flow's step read the jobs of earlier steps, and add jobs to the flow.
+
+`FlowJob` is what the handler reads about one earlier job. `Added` collects the new jobs, which are
+sent only with the outcome of a completed attempt, so that a failed attempt adds nothing.
+"""
 
 from __future__ import annotations
 
@@ -50,7 +54,7 @@ def flow_job(record: dict[str, Any]) -> FlowJob:
 
 
 class Added:
-    """The jobs that one attempt adds."""
+    """The jobs that one attempt adds with `Job.add`. `steps` names the steps it may add to."""
 
     def __init__(self, steps: list[str]) -> None:
         self.entries: list[bytes] = []
@@ -58,7 +62,7 @@ class Added:
         self._size = 0
 
     def add(self, step: str, payload: Any) -> None:
-        """Raise an error if a node would refuse the job."""
+        """Collect a job for the step, or raise an error if a node would refuse that job."""
         if step not in self._steps:
             raise ValueError("it is not in adds_to of this job's step")
         text = encode(check_payload(payload))

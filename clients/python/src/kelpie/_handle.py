@@ -1,4 +1,8 @@
-"""A stored job, as its producer sees it."""
+"""Lets a producer follow and control a job after the enqueue, usually to wait for its result.
+
+A JobHandle finds its job by queue and id, and asks a node for the job's state. A handle from an
+enqueue also knows the task's return type, so that it can convert the result from JSON.
+"""
 
 from __future__ import annotations
 
@@ -202,9 +206,9 @@ class JobHandle(Generic[R]):
         a dead job also needs `retry` to run again. To change the arguments of a task, write
         `payload=task.payload(...)`.
 
-        Raises JobGone if the job is not kept. Raises Conflict if the job is running or has ended,
-        or if the edit would break a guarantee of its flow, `unique` key or `order`. The token needs
-        the roles `operate` and `payload`.
+        Raises JobGone if the job is not kept. Raises Conflict if the job is running, completed or
+        cancelled, or if the edit would break a guarantee of its flow, `unique` key or `order`. The
+        token needs the roles `operate` and `payload`.
         """
         if not (fields := edit_fields(**changes)):
             raise ValueError("the edit is empty: give a payload, a kind, a priority or a queue")

@@ -1,4 +1,9 @@
-"""A running job, as its handler sees it."""
+"""Gives a running task (also called a handler) access to its own job.
+
+A task gets only its arguments. To report progress, save a checkpoint or notice a cancel, it calls
+`current_job()` and uses the Job. To choose how its attempt ends, it raises Discard, RetryIn or
+Snooze. The worker and the test helpers subclass Job to supply the storage behind these calls.
+"""
 
 from __future__ import annotations
 
@@ -138,18 +143,21 @@ class Job:
         self._report = report
         self._read_inputs = read_inputs
         self._added = Added(fields["adds_to"]) if "adds_to" in fields else None
-        self._hold = 0.0  # seconds
-        self._resume: Resume | None = None  # few jobs need it
-        self._ending: bytes | None = None  # the settlement, if the attempt has ended itself
+        self._hold = 0.0  # the seconds for which `hold_group` pauses the job's group
+        # runs saves and waits; created at first use, because few jobs need it
+        self._resume: Resume | None = None
+        self._ending: bytes | None = None  # the outcome as JSON, if the attempt has ended itself
         self._stop = ""  # why the handler must end, or empty
         self._is_halted = False  # the worker has stopped the job, as opposed to a yield or a wait
         self._knows_stop = False  # the handler has seen the stop, so a return does not mean success
         self._watches_stop = False  # the handler reads `stopped`, so it will end by itself
         self._waits: list[Callable[[], None]] = []  # each ends a wait for another job or a flow
-        self._thread: threading.Thread | None = None  # while Stopped may be raised in it
-        self._task: asyncio.Task[Any] | None = None  # that runs the attempt, if it needs a loop
-        self._lists: Lists | None = None  # if its task has `many`
-        self._joined: Call | None = None  # the call of many jobs that it waits for
+        # the handler's thread, set while Stopped may be raised in that thread
+        self._thread: threading.Thread | None = None
+        # the asyncio task that runs the attempt, if the attempt needs an event loop
+        self._task: asyncio.Task[Any] | None = None
+        self._lists: Lists | None = None  # collects this job into a call, if its task has `many`
+        self._joined: Call | None = None  # the call of many jobs that this job waits for
 
     def __repr__(self) -> str:
         return f"Job(id={self.id!r}, kind={self.kind!r}, attempt={self.attempt})"
@@ -465,7 +473,7 @@ class Job:
             self._resume = self._resume or self._new_resume()
             return self._resume
 
-    # The worker and the Recorder override the next methods.
+    # Subclasses in the worker or in the test helpers override the next methods.
 
     def _write(self, text: str) -> None:
         """Keep a part of the output."""
@@ -488,9 +496,11 @@ class Job:
         return False
 
     def _has_lost_programs(self) -> bool:
+        """Return whether a stop has ended subprocesses that the handler started."""
         return False
 
     def _has_terminated_program(self) -> bool | None:
+        """Return whether a SIGTERM from outside has ended a subprocess. None if one still runs."""
         return False
 
     def _results(self, step: str, task: Enqueuer[..., R]) -> Iterator[list[R]]:

@@ -1,8 +1,10 @@
 """Refuses a value that would lose data on its way to a task.
 
-`_check` finds each change, and warns of it. Most changes only affect the form, as when a `date`
-arrives as a string. This module picks out the changes after which data is missing. Its errors
-name the field and the remedy, and never quote a value.
+_check.py finds each change that JSON makes to a value, and warns of it. Most changes only affect
+the form, as when a `date` arrives as a string. This module picks out the changes after which data
+is missing. Its errors name the field and the remedy, and never quote a value.
+
+A *model* here is a class of Pydantic, and a *record* is an instance of a model or of a dataclass.
 """
 
 from __future__ import annotations

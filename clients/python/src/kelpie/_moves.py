@@ -1,8 +1,8 @@
 """Decides when a long job yields. The identifiers call that a "move".
 
 A job yields when it ends its run early, and resumes from its saved values on any worker. That
-spends no attempt. Yielding between two steps keeps a timeout or a shutdown from interrupting the
-job in the middle of a step.
+spends no attempt. A *step* here is the work between two saves, or the function of one `once`.
+Yielding between two steps keeps a timeout or a shutdown from interrupting the job in mid-step.
 
 For example, a job with a timeout of 100 s saves a new value at second 49, and goes on. If it saves
 a new value at second 50, it yields, and resumes with a fresh timeout. If its worker is shutting

@@ -1,4 +1,9 @@
-"""Makes the statement that adds jobs to an outbox table."""
+"""Lets an application enqueue a job only if its own database transaction commits.
+
+A normal enqueue cannot be rolled back, and an enqueue after the commit is lost in a crash. So the
+application inserts the job as a row of an outbox table, and the *relay* in a node enqueues the
+committed rows. This module checks the job and builds that INSERT statement.
+"""
 
 from __future__ import annotations
 
@@ -126,7 +131,8 @@ def _is_key(value: Any) -> object:
     return isinstance(value, str) and re.fullmatch(r"[!-~]{1,100}", value)
 
 
-# The rules of a node. A row that breaks one fails only in the relay, after the commit.
+# A node's rules for each option: a test of the value, and the rule in words. They are checked here
+# because a bad row would otherwise fail only in the relay, after the commit.
 _RULES: dict[str, tuple[Callable[[Any], object], str]] = {
     "priority": (lambda n: type(n) is int and 0 <= n <= 9, "0 to 9"),
     "max_attempts": (lambda n: type(n) is int and 1 <= n <= 1_000_000, "1 to 1000000"),

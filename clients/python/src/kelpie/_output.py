@@ -1,4 +1,9 @@
-"""The output of a job, as its follower sees it."""
+"""Reads the text that a task writes with `Job.write`, piece by piece, for `JobHandle.output`.
+
+Each request tells the node how far the caller has read: the attempt (by its fence) and the byte
+offset. Comparing the answer with that position shows whether a retry has begun the output anew, or
+whether bytes are missing because the job does not keep them.
+"""
 
 from __future__ import annotations
 
@@ -48,7 +53,8 @@ class Follower:
             self._check_kept()  # keep_result would have prevented both errors
             raise
         if self.end == "completed" and self._last["next"] == start == 0:
-            self._check_kept()  # such a job is usually gone by now, so the outcome is the same
+            # such a job is usually deleted by now, so raise the same error as in that case
+            self._check_kept()
         is_same = self._last["fence"] == fence
         skipped = self._last["offset"] - (start if is_same else 0)
         restart, deleted = not is_same and start > 0, self._last.get("deleted", False)

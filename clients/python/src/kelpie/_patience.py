@@ -1,8 +1,8 @@
 """Limits how long a `once` or a wait for a signal waits for the running calls of `once`.
 
 A nested call that has lost its context may not be recognized as nested (see _nesting.py). It would
-then wait for the very function that called it. So the wait ends when the oldest running call has
-taken longer than a step is allowed to, which is normally half of the job's timeout.
+then wait for the very function that called it. So the wait ends when the oldest running call is
+*overdue*, which normally means that it has run for half of the job's timeout.
 
 For example, a job has a timeout of 100 s, and the function of `once("pay", ...)` starts at second
 20. At second 60 that function calls `once("receipt", ...)` without its context. The job should

@@ -1,4 +1,7 @@
-"""A queue, as its operator sees it."""
+"""Lets a program operate a queue: count its jobs, pause or limit it, and retry its dead jobs.
+
+The nodes apply each change, so it holds for all workers of the queue and not only for this process.
+"""
 
 from __future__ import annotations
 
@@ -107,7 +110,8 @@ class QueueHandle:
             count = self._backend.request("POST", path, selection, may_repeat=True)["jobs"]
             if not count:
                 return Retried(done, 0)
-            expected = selection | {"expect": count}  # a node refuses a repeat with another count
+            # a node refuses the call if more jobs match than expected
+            expected = selection | {"expect": count}
             try:
                 answer: Record = self._backend.request("POST", path, expected, may_repeat=True)
             except Conflict as error:

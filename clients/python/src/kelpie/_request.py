@@ -1,4 +1,9 @@
-"""The options of a job, and a job that is ready to be sent."""
+"""Turns a job's payload and options into a Request: a job that is ready to be sent.
+
+Enqueues, steps of flows, schedules and outbox rows all start from a Request. So the options are
+translated here, in one place, from Python values such as a timedelta to the fields of the HTTP API.
+Metadata stays apart from the job's JSON until the job is sent, because hooks may still change it.
+"""
 
 from __future__ import annotations
 
@@ -64,7 +69,8 @@ class JobOptions(TypedDict, total=False):
 
     A second job with this id in the same queue raises JobExists while the first job is unfinished,
     dead, or kept by its own `retention` or `keep_result`. The id also stays taken for 10 minutes
-    after the first job has ended, so that a repeated enqueue stores no second job.
+    after the first job has ended, so that a repeated enqueue stores no second job. If the first job
+    was cancelled or removed, the error in that time is a plain Conflict.
     """
     unique: str | int | UUID | None
     """A key to deduplicate jobs. Only one job of this task and queue has the key at a time.
@@ -137,7 +143,10 @@ def _time_text(at: datetime) -> str:
 
 
 def key_text(key: Any) -> Any:
-    """Keys of rows are often numbers. What is no text after this, a node refuses."""
+    """Convert an int, a UUID or an Enum to text, because keys are often ids of database rows.
+
+    Any other value is returned unchanged, and a node refuses it unless it is a string.
+    """
     if isinstance(key, Enum):
         key = key.value
     return str(key) if isinstance(key, int | UUID) and not isinstance(key, bool) else key
@@ -249,8 +258,10 @@ class Request(Generic[R]):
     _decode_result: Decoder = field(repr=False)
     meta: dict[str, Any] = field(default_factory=dict, repr=False, hash=False)
     """The job's metadata. A hook of `App.on_enqueue` may change this dictionary."""
-    _hooks: Sequence[EnqueueHook] = field(default=(), repr=False, compare=False)  # for an Outbox
-    _mark: str = field(default="", repr=False, compare=False)  # see Handler.mark
+    # the app's enqueue hooks, which an Outbox runs because it has no App
+    _hooks: Sequence[EnqueueHook] = field(default=(), repr=False, compare=False)
+    # names the task's function, such as "sms.send": see _meta.py
+    _mark: str = field(default="", repr=False, compare=False)
 
 
 EnqueueHook: TypeAlias = Callable[[Request[Any]], object]
@@ -274,13 +285,14 @@ def tagged(job: Request[R], hooks: Sequence[EnqueueHook]) -> Request[R]:
 
 
 def _fitting_meta(job: Request[Any], named: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the pairs that the call has named, with each change of the hooks that fits."""
+    """Return the caller's own pairs, with each change of the hooks that stays within the limits."""
     texts = _meta_texts({key: named[key] for key in named if job.meta.get(key) is not None})
     for key, value in job.meta.items():
         try:
             texts = _meta_texts(texts | {key: value})
         except ValueError as error:
-            if take_turn("hook's pair", job.kind):  # keys may come from outside, and never repeat
+            # warn by kind, because keys may come from outside and never repeat
+            if take_turn("hook's pair", job.kind):
                 text = "a job of kind %s goes without the pair %.80r of on_enqueue: %s"
                 log.warning(text, job.kind, key, error)
     return texts

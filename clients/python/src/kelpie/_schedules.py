@@ -101,7 +101,7 @@ class Schedules:
     """The declared schedules of an App."""
 
     def __init__(self) -> None:
-        self.zone: str | None = None  # for schedules that name none
+        self.zone: str | None = None  # the time zone of schedules that name none
         # The timing and the job of each schedule, by name. A task's job is encoded only for a sync,
         # because its annotations may name classes that are defined later.
         self._all: dict[str, tuple[dict[str, Any], Enqueuer[..., Any] | Request[Any]]] = {}

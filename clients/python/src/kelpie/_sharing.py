@@ -30,8 +30,8 @@ Try: TypeAlias = dict[str, Any] | list[NodeFailure]
 """The stored job, or else the failures with which its caller goes on."""
 _Line: TypeAlias = tuple[str, str | None]  # a queue, and the traceparent of the request
 
-_ALONE = 2  # so many concurrent callers send their own requests
-_MAX_SHARED = 64 << 10  # bytes of a job; a larger one would only delay the others
+_ALONE = 2  # up to this many concurrent callers send their own requests
+_MAX_SHARED = 64 << 10  # bytes; a larger job is sent alone, because it would delay the others
 
 
 class _Call(NamedTuple):
@@ -48,7 +48,8 @@ class Sharing:
         self._transport = transport
         self._callers: set[object] = set()  # the calls of enqueue that are under way
         self._joining: set[int] = set()  # threads that may hold the lock
-        self._new_lock = threading.Lock  # gevent and eventlet replace it
+        # kept to notice when gevent or eventlet replaces threading.Lock
+        self._new_lock = threading.Lock
         self._lock = threading.Lock()
         self._lines: dict[_Line, deque[_Call]] = {}  # each line has a sender thread
 

@@ -23,7 +23,7 @@ RETURN_CODES = (-15, 143)
 """The return codes of a program that has died of SIGTERM, and of a shell whose program has."""
 
 _WAIT = 1.0  # seconds to wait for the stop of the worker
-_EXIT_WAIT = 0.2  # the output of a program ends a moment before the program
+_EXIT_WAIT = 0.2  # seconds to wait for a program's exit, which comes a moment after its output ends
 _LOOK_EVERY = 0.02
 _MOST_CAUSES = 5
 

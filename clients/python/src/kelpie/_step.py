@@ -1,4 +1,9 @@
-"""The steps of a flow that has not started yet."""
+"""Describes the steps of a flow (a workflow of jobs), before `App.start_flow` sends them.
+
+A node gets the whole flow in one request, as a *flow file* of JSON lines: one line that defines
+each step, and for a batch one more line for each payload. A Step encodes its lines when it is
+created, so that an error is raised at the step that causes it. Metadata is added at the start.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +36,8 @@ if TYPE_CHECKING:
 Names: TypeAlias = str | Iterable[str]
 When: TypeAlias = Literal["completed", "ended", "failed"]
 
-_KEPT_BY_FLOW = ("await", "retention")  # a task may have them for its jobs outside of flows
+# options that a step omits, because the flow itself keeps the results of its jobs
+_KEPT_BY_FLOW = ("await", "retention")
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +60,8 @@ class Step:
     name: str
     # The step as JSON lines, in the form that is sent to Kelpie, but without metadata.
     _lines: bytes = field(repr=False)
-    _job: Request[Any] | None = field(default=None, repr=False, compare=False)  # for the hooks
+    # the job from which the enqueue hooks build the step's metadata
+    _job: Request[Any] | None = field(default=None, repr=False, compare=False)
 
     @staticmethod
     def job(

@@ -1,4 +1,8 @@
-"""Tasks: functions whose calls can be enqueued."""
+"""The objects that `@app.task` makes of a function, so that its calls can be enqueued as jobs.
+
+The user gets a Task or an AsyncTask, whose `enqueue` has the same parameters as the function. The
+worker uses the Handler behind it, which keeps the function with its kind and its default options.
+"""
 
 from __future__ import annotations
 
@@ -45,7 +49,7 @@ def kind_of(fn: Callable[..., Any], is_qualified: bool) -> str:
 
 
 def module_of(fn: Callable[..., Any]) -> str:
-    """Return the last part of the name of a function's module, or "" if that says nothing."""
+    """Return the last part of a function's module name, or "" if that name is of no use."""
     name = fn.__module__.rpartition(".")[2]
     is_main = name in ("__main__", "__mp_main__")  # each process has another name for it
     return name if name.isidentifier() and len(name) <= _MAX_MODULE and not is_main else ""
@@ -80,7 +84,7 @@ class Handler(Signature):
         super().__init__(fn, kind)
 
     def retries(self, error: BaseException) -> bool:
-        """Whether the job may run again. An outage of the nodes is not the fault of the job."""
+        """Whether `retry_on` allows a retry. An outage of the nodes is not the job's fault."""
         if isinstance(error, (*self._retry_on, Unavailable, OutcomeUnknown)):
             return True
         members = members_of(error)

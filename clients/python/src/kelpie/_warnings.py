@@ -1,7 +1,8 @@
 """Warnings that go to logs, at a limited rate.
 
 A mistake in a handler can repeat in thousands of jobs, so a process logs each topic at most once a
-minute. Unlike `warnings.warn`, these warnings can never be turned into errors.
+minute. Only the warnings of a job in a test are exempt. Unlike `warnings.warn`, these warnings can
+never be turned into errors.
 """
 
 from __future__ import annotations

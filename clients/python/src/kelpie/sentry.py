@@ -1,4 +1,8 @@
-"""Reports the failed attempts of jobs to Sentry. Call `install`. It needs sentry-sdk 2."""
+"""Reports the failed attempts of jobs to Sentry. Call `install`. It needs sentry-sdk 2.
+
+A worker catches the exceptions of its tasks, so Sentry would see only a log line about each
+failure. This module reports the exception itself, with the job's tags and breadcrumbs.
+"""
 
 from __future__ import annotations
 

@@ -65,7 +65,7 @@ class Recorder:
         self._dropped: dict[int, set[str]] = {}  # for each job, the names of its lost saves
         self._fences = itertools.count(1)
         self._lock = threading.Lock()  # for the enqueues of attempts that overlap
-        self._overlap = False  # of the running drain
+        self._overlap = False  # whether the running drain has the option `overlap`
         self._active: list[RecordedJob] = []
 
     def __enter__(self) -> Recorder:

@@ -1,6 +1,6 @@
 // Lets code under test edit and copy jobs in a TestKelpie, the in-memory stand-in for a Kelpie server. An edit or a
-// copy can change a job's payload, kind, priority or queue. The functions here refuse what a real node would
-// refuse, such as an edit of a running job, so that a test does not pass with a call that fails in production.
+// copy can change a job's payload, kind, priority or queue. The functions here refuse the common mistakes that a
+// real node would refuse, such as an edit of a running job. They do not check unique keys.
 
 import { parseJson, toJson } from "../json.js";
 import type { Entry } from "./entry.js";
@@ -15,7 +15,7 @@ export interface Changes {
   set_queue?: string;
 }
 
-/** @internal Returns the error response if a node would refuse the edit. */
+/** @internal Returns the error response if the edit must be refused. A TestKelpie cannot edit any job of a flow. */
 export function refuseEdit(entry: Entry, changes: Changes): Response | undefined {
   const { state, fields, queue } = entry.job;
   if (state !== "waiting" && state !== "delayed" && state !== "dead") return wrongState(entry);

@@ -22,7 +22,7 @@ export interface Entry {
   inFlow?: { leased: LeasedJob; readInputs: ReadInputs; hasEnded: boolean };
   /** The outcome of the last attempt. */
   outcome?: Outcome;
-  /** The fence (the attempt's number) of the attempt that may write the job's output. */
+  /** The fence (a number that rises with each attempt) of the attempt that may write the job's output. */
   fence?: number;
   /** The fence of the attempt that began the output. */
   firstFence?: number;

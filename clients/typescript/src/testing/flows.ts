@@ -76,7 +76,7 @@ export class Flows {
       const busy = await this.#findBusy(flows, drain);
       if (!busy) break;
       if (performance.now() - began > longestStandstill) throw await this.#standstill(busy);
-      // the server waits, as timers may be fake
+      // Let the server do the waiting, because the test may have installed fake timers.
       await this.#call("GET", `/v1/flows/${encodeURIComponent(busy)}?wait=5ms`);
     }
     for (const job of this.#parked) {

@@ -1,3 +1,7 @@
+// The entry "@kelpiehq/client/testing", with which a unit test runs an application's jobs without a worker. A
+// TestKelpie is the real client with a `fetch` that answers from memory (memory.ts), so the code under test needs
+// no change.
+
 import { Kelpie } from "../client.js";
 import { encodeJob, type JobDefinition, type JobRequest } from "../definition.js";
 import type { Connection } from "../nodes.js";

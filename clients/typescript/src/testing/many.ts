@@ -39,7 +39,8 @@ export class TestList extends JobList {
   #arrive(job: Attempt): void {
     this.#expected.delete(job);
     if (this.#expected.size > 0) return;
-    setImmediate(() => this.#expected.size === 0 && this.flush()); // more may start in this turn
+    // wait, because more attempts may start in this turn of the event loop
+    setImmediate(() => this.#expected.size === 0 && this.flush());
   }
 }
 

@@ -84,7 +84,7 @@ export class Memory {
   readonly flows = new Map<string, Record<string, unknown>[]>();
   readonly #keys = new Map<string, string>(); // the id for a queue and an idempotency key
   readonly #rows = new Set<string>(); // the uuid of each row that has come from an outbox
-  #obeysKeys = false; // idempotency keys count only after a drain with twice or overlap
+  #obeysKeys = false; // idempotency keys count only if the latest drain had `twice` or `overlap`
   #fence = 0;
 
   jobs(): RecordedJob[] {
@@ -183,7 +183,7 @@ export class Memory {
     const { interruptions = 0, timeOutWaits, twice = false, overlap = false } = options;
     this.#obeysKeys = twice || overlap;
     const kinds = handlers.kinds();
-    const calls = new Map<Entry, CallSaved>(); // of the jobs that this drain has reached
+    const calls = new Map<Entry, CallSaved>(); // the save function of each job that this drain has reached
     /** Says whether the job is due. Its delay is skipped only once per drain, so that a snooze cannot loop. */
     const reach = (entry: Entry): boolean => {
       const { job } = entry;
@@ -230,7 +230,8 @@ export class Memory {
   #leasedEntry(leased: LeasedJob, signals: Record<string, unknown>): Entry {
     const { id, queue, kind, payload, payload_base64, meta, max_attempts, group, order, options } = leased;
     const fields = { id, queue, kind, payload, payload_base64, meta, max_attempts, group, order, ...options };
-    this.#store(toJson(fields, { bigint: true }) as string, leased.traceparent); // unless it has run before
+    // this stores nothing if the job has run before
+    this.#store(toJson(fields, { bigint: true }) as string, leased.traceparent);
     const entry = this.#entries.get(`${queue} ${id}`) as Entry;
     if (entry.inFlow?.hasEnded) Object.assign(entry.job, { state: "waiting", errors: [] }); // the flow is retried
     for (const [name, value] of Object.entries(signals))

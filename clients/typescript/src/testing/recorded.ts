@@ -1,4 +1,5 @@
-// The types that a test passes to a TestKelpie, and reads from it.
+// The public types of a TestKelpie, the in-memory stand-in for a Kelpie server. A test makes its assertions on a
+// RecordedJob. With DrainOptions it provokes what is rare in production, such as an attempt that runs twice.
 
 import type { JobState } from "../handle.js";
 import type { Meta } from "../meta.js";

@@ -22,7 +22,8 @@ interface Row {
 }
 
 /**
- * @internal Stores and deletes each row, and returns how many were new. A bad row throws, and stays with all after it.
+ * @internal Stores each row as a job, deletes the row, and returns how many rows were new. At a bad row it throws, and
+ * that row and all later rows stay in the table.
  */
 export async function moveRows(outbox: Outbox, query: Query, memory: Memory): Promise<number> {
   const { table, dialect } = outbox.describe();

@@ -1,6 +1,5 @@
 // Starts a real Kelpie server, `kelpie dev`, for a TestKelpie with the option `flows`. Only a real server can
 // decide which step of a flow starts when. The server exits when its stdin closes, so it never outlives the tests.
-// Node's modules are loaded only when they are needed, so that tests without flows run in any runtime.
 
 import type { ChildProcessWithoutNullStreams as Child } from "node:child_process";
 import type { Socket } from "node:net";
@@ -64,7 +63,7 @@ export class Server {
     child.stderr.on("data", (chunk) => {
       log = (log + chunk).slice(-keptLog);
     });
-    child.stdin.on("error", () => {}); // it has ended before close()
+    child.stdin.on("error", () => {}); // the server may have ended before close()
     this.#ended = new Promise<string>((resolve) => {
       child.on("error", (error) => resolve(`cannot start ${binary}: ${error.message}`));
       child.on("close", (code, signal) => resolve(`${binary} dev has ended with ${signal ?? code}: ${log.trim()}`));

@@ -30,11 +30,12 @@ class Attempt(Job):
 
     _is_test = True
     recorded: RecordedJob
-    saves_left = math.inf  # until `drain(interrupt_at=...)` interrupts the job
+    saves_left = math.inf  # the saves left until `drain(interrupt_at=...)` interrupts the job
     counts: bool  # False for the first run of `twice`, whose completion is thrown away
     must_repeat = False  # the run has completed without counting, so the job runs again
     dropped: set[str] | None = None  # with `twice`: the names whose first save was lost on purpose
-    is_lost = False  # it is stale or a save was dropped, so nothing more of this run counts
+    # a stale attempt of `overlap`, or a save was dropped; nothing more of this run counts
+    is_lost = False
 
     def _new_resume(self) -> Resume:
         return Resume(self, lambda request, _: self._answer(request))

@@ -90,7 +90,7 @@ class Drain:
         self._node = node
         self._api = LeaseAPI(node.transport, 3 * PATIENCE)
         self._flush = flush
-        # by queue: the kinds of unfinished jobs that have a task
+        # For each queue, the kinds of its unfinished jobs for which the app has a task.
         self._kinds: dict[str, set[str]] = {}
         self._snoozed: set[tuple[str, str]] = set()
         # leases that are held without running, and released at the end

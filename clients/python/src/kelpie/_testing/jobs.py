@@ -1,4 +1,9 @@
-"""Jobs: an App on a test server, with the test as its worker."""
+"""Lets a test check its jobs against Kelpie's real rules, without starting a worker.
+
+Within `with Jobs(app)`, the app sends its calls to a test server (server.py) instead of its usual
+nodes. The jobs wait there until the test calls `drain`, which runs them in the test's own process
+(drain.py), where the test's mocks apply.
+"""
 
 from __future__ import annotations
 
@@ -96,7 +101,8 @@ class Jobs:
         node, self._entered = self._node, None
         with contextlib.closing(node.transport):
             if server.users == 1 and server.is_running():
-                node.open_jobs()  # or a flow could start a step in the next test
+                # waits until the flows are at rest, or a flow could start a step in the next test
+                node.open_jobs()
                 server.clear()
 
     @property

@@ -1,9 +1,9 @@
 """Answers the calls of an App from memory, while a test uses `kelpie.testing.Recorder`.
 
 `Memory` takes the place of the HTTP client, so the code under test can enqueue, cancel, edit or
-signal jobs without a server. Each call reads or changes the Recorder's list of jobs, and raises the
-errors that a node would raise. Flows and schedules are only recorded. Calls that need a real node
-raise an error that points to `kelpie.testing.Jobs`.
+signal jobs without a server. These calls read or change the Recorder's list of jobs, and raise the
+common errors of a node. Flows and the schedules of `set_schedule` are only recorded. Other calls,
+such as `sync_schedules`, need a real node and raise an error that points to `kelpie.testing.Jobs`.
 """
 
 from __future__ import annotations

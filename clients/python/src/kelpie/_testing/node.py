@@ -1,9 +1,9 @@
 """The HTTP client with which `kelpie.testing.Jobs` talks to its test server.
 
-It differs from the normal client because no worker runs beside a test: a wait for a result fails at
-once instead of hanging. It also lists the unfinished jobs for a drain. The server starts the next
-step of a flow a moment after a job has ended, so that listing first waits for the flows to catch
-up. Otherwise a drain would end too early.
+It differs from the normal client because no worker runs beside a test: a wait without a timeout
+fails at once instead of hanging. It also lists the unfinished jobs for a drain. The server starts
+the next step of a flow a moment after a job has ended, so that listing first waits for the flows to
+catch up. Otherwise a drain would end too early.
 """
 
 from __future__ import annotations

@@ -25,7 +25,8 @@ from .._threads import in_wait_thread
 _PAUSE = 0.002  # seconds; a call into C code that takes this long, such as I/O, counts as a pause
 _MAX_PAUSES = 10  # the threads wait for each other only at their first pauses
 _START_PATIENCE = 1.0
-_PATIENCE = 0.2  # the other thread may wait for a lock that this one holds
+# seconds; short, because the other thread may wait for a lock that this thread holds
+_PATIENCE = 0.2
 
 
 async def run_together(hooks: Hooks, handler: Handler, job: Job, stale: Job) -> Outcome:

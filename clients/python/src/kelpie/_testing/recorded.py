@@ -1,4 +1,8 @@
-"""A job, as a test sees it."""
+"""The record on which a test makes its assertions about a job.
+
+Both test helpers, `Jobs` and `Recorder`, fill it in while the job runs. It keeps what a node would
+drop or store only as text, such as the exception objects of failed attempts.
+"""
 
 from __future__ import annotations
 
@@ -52,8 +56,8 @@ class RecordedJob:
     meta: dict[str, str] = field(default_factory=dict)
     output: str = ""
     """The text from `Job.write`. A retry begins it anew, but a wait or a yield does not."""
-    _output_fence = 0  # of the attempt that may write
-    _first_output_fence = 0  # of the attempt that began the text
+    _output_fence = 0  # the fence of the attempt that may write output
+    _first_output_fence = 0  # the fence of the attempt that began the output
     _output_goes_on = False
     _errors_before_retry = 0
     _old_queues = tuple[str, ...]()

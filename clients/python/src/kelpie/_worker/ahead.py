@@ -13,9 +13,12 @@ from .protocol import AHEAD_TIME
 # All times are in seconds. A prefetched job that has waited for 0.1 s is given back, so the upper
 # bounds stay below that.
 _MOST_REACH = 0.05
-_POLLS_IN_REACH = 4  # the next poll begins when half is left, and may wait behind another write
+# The reach covers this many polls, because the next poll begins only when half of the reserve is
+# left, and may wait behind another write.
+_POLLS_IN_REACH = 4
 _LONGEST_JOB = 0.07
-_POLLS_IN_LONGEST_JOB = 10  # a job that takes longer loses under a tenth of its time to a poll
+# A job that lasts longer than this many polls loses under a tenth of its time to a poll.
+_POLLS_IN_LONGEST_JOB = 10
 _POLL_TIME_STEP = 0.0005  # the most that one poll adds to the estimate
 
 

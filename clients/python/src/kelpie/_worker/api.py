@@ -1,9 +1,9 @@
 """The three HTTP calls with which a worker's parent process gets and returns jobs.
 
 `poll` asks a node for jobs, `heartbeat` renews the leases of those jobs, and `settle` reports their
-outcomes. Each call tries every node once. If none answers, it raises NoNode, and loops.py decides
-when to try again. The calls also record what the worker needs to know of the nodes' health, such as
-whether Redis is unavailable.
+outcomes. Each call tries the nodes in turn, each at most once. If none answers, it raises NoNode,
+and loops.py decides when to try again. The calls also record what the worker needs to know of the
+nodes' health, such as whether Redis is unavailable.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ log = logging.getLogger("kelpie")
 
 _WARN_EVERY = 10  # seconds between two warnings that no node is available
 _MAX_OTHER_KINDS = 100
-_STUCK_AFTER = 60  # seconds beyond the time-outs of a call
+_STUCK_AFTER = 60  # seconds beyond its timeouts after which a call counts as stuck
 _LEAVING = {"Kelpie-Leaving": "true"}
 _STRING_OR_BRACKET = re.compile(rb'"[^"\\]*(?:\\.[^"\\]*)*"|[][{}]')
 
@@ -64,7 +64,8 @@ class LeaseAPI:
 
     def __init__(self, transport: Transport, lease: float, slots: int = 0) -> None:
         self._transport = transport
-        self._poll_headers = {"Kelpie-Slots": str(slots)} if slots else {}  # for operators
+        # tells the nodes the worker's size, which operators can see
+        self._poll_headers = {"Kelpie-Slots": str(slots)} if slots else {}
         self._timeout = transport.settings.request_timeout
         self._heartbeat_timeout = min(self._timeout, lease / 3)  # leaves time for other nodes
         self._heartbeat_failed = False

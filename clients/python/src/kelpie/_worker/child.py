@@ -30,7 +30,7 @@ def main(
     parent dies. `stacks` gets the stacks of all threads just before the parent kills this child.
     """
     if hasattr(os, "setsid"):
-        os.setsid()  # its programs are in its process group, and a terminal cannot stop them
+        os.setsid()  # so its programs share its process group, and a terminal cannot stop them
         for connection in pipe, lifeline, stacks:
             os.set_inheritable(connection.fileno(), False)
         _end_with_parent(lifeline)

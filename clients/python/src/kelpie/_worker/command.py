@@ -16,6 +16,7 @@ from .log_queue import write_last_words
 from .supervisor import BAD_SETTINGS, Worker
 from .target import TargetError
 
+# Each row is a flag, its type, the placeholder for its value, and its help text.
 _NUMBERS = (
     ("concurrency", int, "N", "jobs at a time in each process"),
     ("processes", int, "N", "processes that run handlers"),

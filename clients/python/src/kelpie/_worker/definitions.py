@@ -1,4 +1,11 @@
-"""Tells the nodes what the tasks define, and warns of tasks that cannot get full calls."""
+"""Tells the nodes the options of a worker's tasks, and warns of settings that shrink their calls.
+
+A producer in another program does not know a task's options, such as its timeout. So each poll
+carries them in a header, and the node applies them to the jobs that it hands out.
+
+A task with `many` gets its jobs as a list in one call. Too few slots, a single attempt or the limit
+of a queue keep that list short without any error, so the worker logs the cause.
+"""
 
 from __future__ import annotations
 
@@ -57,11 +64,12 @@ class CallSizes:
     """Warns once for each kind with `many` whose calls a limit keeps from filling."""
 
     def __init__(self, handlers: Mapping[str, Handler], slots: int = 0) -> None:
-        # The size of each kind with `many`, until the warning about a limit.
+        # The expected call size of each kind with `many`. A kind is removed once it has had its
+        # warning.
         self._sizes = {kind: min(one.many, slots) for kind, one in handlers.items() if one.many}
 
     def check_limit(self, alive: Callable[[], list[Lease]]) -> None:
-        """Call it when the limit of a queue holds jobs back."""
+        """After a poll that a queue's limit has held back, warn if the limit keeps calls small."""
         leases = alive() if self._sizes else []
         for kind, queue in {(lease.kind, lease.queue) for lease in leases}:
             count = sum(lease.queue == queue for lease in leases)

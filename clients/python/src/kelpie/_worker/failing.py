@@ -4,14 +4,18 @@ A child can break without crashing, for example if a connection that it keeps ha
 fails each job at once, so it is always free and gets most of the new jobs. But a healthy child that
 meets a burst of bad jobs looks just the same.
 
-So after a child has failed 3 different jobs of one kind in a row, it *rests*: it gets no jobs for
-up to 3 s, and its siblings (the other children) get the next jobs. If it fails again after that,
-the siblings' results decide:
+So after a child has failed at least 3 different jobs of one kind in a row, it *rests*: it gets no
+jobs for up to 3 s, and its siblings (the other children) get the next jobs. If it fails again after
+that, the siblings' results decide:
 
-- A sibling has completed one of those jobs, and failed none since. The child is replaced.
-- The siblings are still busy with older jobs. The child is replaced on suspicion, unless any child
-  was replaced in the last 10 minutes.
+- A sibling has completed one of those next jobs, and failed none since. The child is replaced,
+  unless the worker has reached its limit of replacements for this minute.
+- The siblings are still busy with older jobs. The child is replaced on suspicion, unless this
+  module has replaced a child in the last 10 minutes, or more children fail that kind than run it
+  without a failure.
 - The siblings fail too. The jobs are to blame, and the child works on.
+
+A *row* in this module is such a run of failures of one child.
 """
 
 from __future__ import annotations
@@ -27,7 +31,9 @@ log = logging.getLogger("kelpie")
 _LEAST_ROW = 3  # failed jobs in a row, before a child is compared with its siblings
 _LONGEST_REST = 3.0  # seconds in which a failing child gets no jobs, while its siblings try
 _MINUTE = 60.0
-_LEAST_PER_MINUTE = 3  # replacements allowed; each attempt of one job may break another child
+# A worker may replace as many children a minute as it has processes, but at least this many,
+# because each attempt of one job may break another child.
+_LEAST_PER_MINUTE = 3
 _SUSPICION_EVERY = 600.0  # seconds after any replacement in which suspicion is not enough
 _KEPT_JOBS = 1000  # how many ids of failed jobs are remembered for each child
 _COMPLETED = b'{"outcome":"completed"'

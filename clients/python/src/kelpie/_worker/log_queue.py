@@ -1,4 +1,4 @@
-"""Writes the worker's log to stderr, so that a reader who has stopped cannot stop the worker.
+"""Writes the worker's log to stderr, so that a stderr that nobody reads cannot block the worker.
 
 While stderr is read, `write` returns only after its line was written, so a crash loses no line. A
 blocked write cannot be interrupted, so a thread does the writing. Once a line has waited for
@@ -41,10 +41,10 @@ class _Line:
 
 
 class _Queue:
-    """The stop of a job can raise an exception anywhere in a thread that logs.
+    """Passes lines from the threads that log to the thread that writes.
 
-    So the threads that log and the thread that writes share no lock, and each counter is changed by
-    one side only.
+    The stop of a job can raise an exception anywhere in a thread that logs. So the two sides share
+    no lock, and each counter is changed by one side only.
     """
 
     def __init__(self) -> None:

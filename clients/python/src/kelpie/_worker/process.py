@@ -78,7 +78,8 @@ class Process:
         """Make the child dump its stacks, which works without the GIL, and then kill it."""
         if self.exit_code() is not None:
             return
-        self._programs = programs.with_descendants([self.pid])[1:]  # some may have left its group
+        # listed before the kill, because some programs may have left the child's process group
+        self._programs = programs.with_descendants([self.pid])[1:]
         has_dump, deadline = self._signal(STACKS_SIGNAL), time.monotonic() + _DUMP_TIME
         while has_dump and self.exit_code() is None and time.monotonic() < deadline:
             time.sleep(0.005)

@@ -45,7 +45,8 @@ Failure: TypeAlias = tuple[str, str]
 Order: TypeAlias = tuple[int, float, bytes, Failure | None]
 """A cell, `start_by` and the job. With a failure, the child calls only the error hooks."""
 
-Reports: TypeAlias = dict[str, tuple[Progress | None, list[str]]]  # by lease
+# For each lease, its latest progress and its new log lines.
+Reports: TypeAlias = dict[str, tuple[Progress | None, list[str]]]
 Notes: TypeAlias = list[tuple[str, Any]]
 """What else the child tells the parent:
 
@@ -57,6 +58,7 @@ Notes: TypeAlias = list[tuple[str, Any]]
     ("call", cells)                    these jobs share one call of a task with `many`
 """
 Outcomes: TypeAlias = list[tuple[int, bytes | None]]
+"""The cell and the settlement of each ended job. None means that a stop interrupted the handler."""
 Message: TypeAlias = tuple[Reports, Notes, Outcomes, float]
 """The last item is the average duration of a handler, in seconds."""
 

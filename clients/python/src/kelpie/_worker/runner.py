@@ -74,7 +74,8 @@ class Runner:
         self._tasks: set[asyncio.Task[None]] = set()  # the loop has only weak references
         self._unknown_kinds: set[str] = set()
         self._draining = False
-        self.spared: list[programs.Program] = []  # left by stopped jobs; ended at the exit
+        # programs of stopped jobs that other jobs may use; they are ended at the exit
+        self.spared: list[programs.Program] = []
 
     def run(self) -> None:
         """Run jobs until the parent says "exit"."""

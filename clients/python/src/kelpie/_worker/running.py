@@ -42,11 +42,12 @@ class Host:
     """What the jobs of a child share."""
 
     call_saved: Call
-    note: Callable[[str, object], None]  # to the parent
+    # queues a note for the parent; `note_now` also waits until the note is sent
+    note: Callable[[str, object], None]
     note_now: Callable[[str, object], None]
     output: OutputSender
     grace: float
-    queues: tuple[str, ...] = ()  # of the worker
+    queues: tuple[str, ...] = ()  # the queues that the worker serves
     stopped_at: float | None = None  # when the whole worker began to shut down
 
 
@@ -58,7 +59,7 @@ class RunningJob(Job):
     handler: Handler
     on_loop: bool
     started_at = 0.0
-    task: asyncio.Task[None] | None = None  # of an async handler that has started
+    task: asyncio.Task[None] | None = None  # the asyncio task of an async handler that has started
     started: Started | None = None  # its programs; made on first use, as few jobs have any
     unsent: Unsent | None = None  # its output; also made on first use
     _renewed_at = 0.0  # seconds after the start at which a save last restarted the timeout

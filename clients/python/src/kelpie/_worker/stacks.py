@@ -1,8 +1,8 @@
 """Shows where a handler hangs, for the error of a job that has timed out.
 
-A timeout raises no exception in the handler's own code, so there is no traceback to report. This
-module builds one from the handler's thread, from its coroutine, or from the dump that a child
-process writes before it is killed. Kelpie's own frames above the handler are left out.
+A timeout is noticed by the parent process, and not caused by an exception, so it comes without a
+traceback. This module builds one from the handler's thread, from its coroutine, or from the dump
+that a child process writes before it is killed. Kelpie's frames above the handler are left out.
 """
 
 from __future__ import annotations

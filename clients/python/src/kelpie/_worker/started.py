@@ -36,9 +36,10 @@ class Started:
         self.has_lost_some = False  # a stop has ended some, so the handler's outcome is unreliable
         self._running: dict[int, subprocess.Popen[Any]] = {}
         self._awaited: list[int] = []  # the programs whose end the job is waiting for
-        self._shells: dict[int, list[int]] = {}  # by thread in os.system: its earlier programs
+        # for each thread that is in os.system, the programs that it had started before
+        self._shells: dict[int, list[int]] = {}
         self._at_stop: set[int] = set()  # the programs that were running when the job was stopped
-        self._signalled: set[int] = set()  # by the job itself
+        self._signalled: set[int] = set()  # the programs to which the job itself has sent a signal
         self._had_terminated = False  # a SIGTERM from outside has ended one of the programs
 
     def add(self, program: subprocess.Popen[Any]) -> None:

@@ -1,4 +1,4 @@
-"""Creates the worker's background threads so that none of them can die unnoticed.
+"""Creates the threads that a worker depends on, so that none of them can die unnoticed.
 
 When a Python thread raises an exception, the rest of the process goes on. A worker that had lost
 its thread for heartbeats or outcomes would look alive, and silently stall. So each of these threads

@@ -34,7 +34,7 @@ from . import _outbox, _results
 from ._app import app
 from ._settings import config
 
-_DEFAULTS = {"retention": 3600}  # unlike keep_result, it keeps arguments and errors too
+_DEFAULTS = {"retention": 3600}  # unlike keep_result, a retention keeps arguments and errors too
 # With one of these options, the backend does not choose the job's id.
 _WITHOUT_OWN_ID = {"id", "idempotency_key", "unique", "wait_replicas"}
 
@@ -93,7 +93,8 @@ class Backend(BaseTaskBackend):
         if not apps.is_installed("kelpie.django"):
             faults.append('needs "kelpie.django" in INSTALLED_APPS')
         try:
-            check_fields(job_fields(self.options | {"wait_replicas": None}))  # only rows refuse it
+            # this option is valid here, and only an outbox row refuses it
+            check_fields(job_fields(self.options | {"wait_replicas": None}))
         except (TypeError, ValueError) as error:
             faults.append(f"OPTIONS: {error}")
         try:

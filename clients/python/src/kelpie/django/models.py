@@ -1,1 +1,1 @@
-"""Django sends post_migrate only to apps that have this module."""
+"""Empty, but needed: Django sends post_migrate only to apps that have a module `models`."""

@@ -1,4 +1,4 @@
-"""Creates the outbox table, unless it exists. Going back keeps it, since it may hold jobs."""
+"""Creates the outbox table, unless it exists. A rollback keeps the table, as it may hold jobs."""
 
 from typing import Any
 
@@ -10,7 +10,7 @@ from .._settings import config
 
 
 class CreateOutbox(Operation):
-    """Its SQL depends on the database and on the settings."""
+    """A custom operation, because the SQL depends on the database and on the settings."""
 
     def state_forwards(self, *_: Any, **__: Any) -> None:
         pass
