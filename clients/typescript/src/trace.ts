@@ -1,6 +1,7 @@
 // When a handler enqueues a job, the new job should join the trace of the running job. But the client cannot ask
 // the worker which job is running, because the package's main entry must not import Node's modules. So the worker
-// leaves a function in a global variable, and the client calls that function at each enqueue.
+// leaves a function in a global variable, and the client calls that function when an enqueue has no trace context
+// of its own.
 
 type HandlerTrace = { current: () => string | undefined };
 

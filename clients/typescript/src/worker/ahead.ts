@@ -9,11 +9,13 @@
 
 const leastReach = 20;
 const mostReach = 50;
-const pollsInReach = 4; // the next poll begins when half is left, and may wait behind another write
-const longestJob = 70;
+// The reach lasts this many polls, because the next poll begins only when half of the reserve is left, and may then
+// wait behind another write.
+const pollsInReach = 4;
+const longestJob = 70; // jobs that take longer are not prefetched, however slow the polls are
 const pollsInLongestJob = 10; // a job that takes longer loses under a tenth of its time to a poll
-const pollTimeStep = 0.5; // the most that one poll adds to the estimate
-const mostAhead = 200;
+const pollTimeStep = 0.5; // the most by which one poll raises the estimated time of a poll
+const mostAhead = 200; // the most jobs to prefetch
 const unknownTime = 100; // assumed for a job at first, so about a dozen short jobs must end before any prefetch
 const recovery = 0.05; // how much the limit rises again with each job that ends
 
@@ -22,7 +24,7 @@ export class Ahead {
   #mean = unknownTime; // the average time of a handler
   #limit = mostAhead; // lowered by `missed`, since handlers that compute get no faster with more slots
   #pollTime = 0;
-  #hasMissed = false; // since the last job has ended
+  #hasMissed = false; // true if `missed` was called since the last job ended
 
   /** Notes how long a job has had its slot. */
   ran(ms: number): void {

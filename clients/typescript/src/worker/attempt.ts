@@ -40,7 +40,7 @@ export interface Warning {
 }
 
 const { setTimeout, clearTimeout } = timers; // before a user's test installs fake timers
-const longestText = 1024; // that a node keeps
+const longestText = 1024; // the longest log line or progress text that a node keeps
 const longestHold = 86_400_000;
 
 /**
@@ -61,7 +61,7 @@ export class Attempt implements Job {
   readonly traceparent: string | undefined;
   /** Where the handler was when it had to stop, as frames of a stack. */
   place: string | undefined;
-  /** Identifies the attempt between the threads of a worker: see Cell. */
+  /** The number that identifies the attempt in the messages between a worker's threads. */
   serial = 0;
   /** True once the attempt has sent progress or a log line. */
   hasReported = false;
@@ -142,7 +142,7 @@ export class Attempt implements Job {
     return this.#added?.entries;
   }
 
-  /** A flow keeps each result. */
+  /** True if the job belongs to a flow, which keeps the result of each of its jobs. */
   get isInFlow(): boolean {
     return this.flow !== undefined;
   }
@@ -182,7 +182,7 @@ export class Attempt implements Job {
     return this.#stopped;
   }
 
-  /** The handler can know that it was stopped, so it may have returned before its work was done. */
+  /** True if the handler was stopped and could notice that, so it may have returned before its work was done. */
   get knowsStop(): boolean {
     return this.#stopped !== undefined && (this.#abort !== undefined || this.#checked);
   }
@@ -270,7 +270,7 @@ export class Attempt implements Job {
    * which a `once` failed: then the handler's error counts, so that the job is retried (see `Saved.isOwnFailure`).
    */
   async call(handler: (data: never, job: Job<never>) => unknown): Promise<unknown> {
-    this.throwEnding(); // a middleware may call it again
+    this.throwEnding(); // a middleware may call the handler again after the run has ended
     let hasFailed = false;
     try {
       const result = await handler(this.#data as never, this as Job as Job<never>);
@@ -327,7 +327,7 @@ export class Attempt implements Job {
     return this.#saved;
   }
 
-  /** Takes over what a handler has done with its copy of the job in another thread. */
+  /** Takes over the group's pause and the added jobs from the copy of this job that a handler's thread has used. */
   adopt(hold: number, added: string[] = []): void {
     this.#hold = Math.max(this.#hold, hold);
     this.#added ??= new Added(this.#leased.adds_to ?? []);

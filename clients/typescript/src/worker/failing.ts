@@ -4,14 +4,14 @@
 // fails each job at once, so it is always free and gets most of the new jobs. But a healthy thread that meets a
 // burst of bad jobs looks just the same.
 //
-// So a thread is compared with the others after it has failed 3 different jobs in a row. It is replaced if another
-// thread has completed a job that began after those failures did, but at most 3 threads a minute. Without that
-// evidence it is replaced only if at least half of the threads have no failures, and no thread was replaced in the
-// last 10 minutes.
+// So a thread is compared with the others after a *row* of failures: it has failed at least 3 different jobs
+// without completing one. The thread is replaced if another thread has completed a job that began after the row
+// did, but at most 3 threads are replaced in a minute. Without that evidence, it is replaced only if at least half
+// of the threads have no row of failures, and no thread was replaced in the last 10 minutes.
 
 const leastRow = 3; // failed jobs in a row, before a thread is compared with the others
 const minute = 60_000;
-const mostPerMinute = 3; // replacements; each attempt of one job may break another thread
+const mostPerMinute = 3; // the most replacements in a minute; each attempt of one job may break another thread
 const suspicionEvery = 10 * minute; // the time after a replacement in which the next one needs evidence
 const keptJobs = 1000; // how many ids of failed jobs are remembered for each thread
 

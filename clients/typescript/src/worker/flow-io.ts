@@ -20,7 +20,7 @@ export interface InputsPage {
 /** @internal Fetches one page of inputs. It throws a Snooze if a later try may work, and otherwise a Discard. */
 export type ReadInputs = (request: { lease: string; step: string | undefined; cursor?: string }) => Promise<InputsPage>;
 
-const inputsPause = 2000; // until a job whose inputs could not be read runs again
+const inputsPause = 2000; // milliseconds until a job whose inputs could not be read runs again
 const mostAdded = 10_000;
 const mostAddedBytes = 1 << 20;
 

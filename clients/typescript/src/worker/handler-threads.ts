@@ -23,7 +23,9 @@ import { noteTerminated } from "./sigterm.js";
 import { readStack } from "./thread-stack.js";
 
 const endAfter = 500; // milliseconds for the finally blocks of a stopped handler
-const lookAfter = 50; // until its stack is read; a handler that notices its stop has usually returned by then
+// Milliseconds from the stop of a handler until its stack is read. A handler that notices its stop has usually
+// returned by then.
+const lookAfter = 50;
 const noteEvery = 250; // how often /proc is checked for programs, because execSync announces none
 let threads = 0;
 const crashes = new WeakSet<object>();
@@ -104,7 +106,7 @@ class HandlerThread {
   constructor(module: string, logger: Logger) {
     const died = (error: unknown): void => {
       this.hasEnded = true;
-      this.#task = ""; // the system may give its number to another thread
+      this.#task = ""; // the system may give the id of the ended thread to another thread
       this.#endPrograms();
       this.#programs.clear();
       this.#notePrograms();

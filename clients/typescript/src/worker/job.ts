@@ -1,3 +1,6 @@
+// What the author of a handler sees of a running job: the `job` argument, and the errors that say why a handler
+// must stop. attempt.ts implements the interface.
+
 import { brand } from "../brand.js";
 import type { StandardSchema } from "../definition.js";
 import type { Duration } from "../duration.js";
@@ -146,7 +149,7 @@ export interface Job<Data = unknown> {
    *
    * After saving, the job yields if the worker is shutting down, or if the value has changed and half of the
    * timeout has passed: `save` throws JobSuspended, and the handler starts again with a fresh timeout. `save` does
-   * not yield while a `once` is unfinished, or if it has `maxAttempts: 1`.
+   * not yield while a `once` is unfinished, or if the job has `maxAttempts: 1`.
    *
    * @example
    * ```ts

@@ -29,16 +29,16 @@ const tryAheadEvery = 16;
 /** Queues that share slots and polls, and their jobs that have not started. */
 export class Lane {
   readonly ahead = new Ahead();
-  /** Slots with a handler. */
+  /** The number of slots that a handler occupies. */
   taken = 0;
   /** How many of the taken slots have a handler that ignores its stop. */
   stuck = 0;
-  /** Starts that wait for their turn of the event loop. */
+  /** The number of job starts that are scheduled with setImmediate, and have not run yet. */
   starting = 0;
   waiting: Ticket[] = [];
   /** Jobs that wait until a stopped handler of the same job, or of the same ordered group, has returned. */
   parked: Ticket[] = [];
-  /** The polls that have no answer yet. If there are two, they are equal: see #secondPoll. */
+  /** The polls that have no answer yet. If there are two, they ask for the same, because #secondPoll repeats one. */
   readonly polls: Poll[] = [];
   #hasBacklog = false; // the last answer suggests that a poll would get jobs ahead
   #wasFull = false; // the last answer had as many jobs as a poll can get
@@ -49,7 +49,7 @@ export class Lane {
     public concurrency: number,
   ) {}
 
-  /** Takes the answer to an open poll, which took so many milliseconds. */
+  /** Takes the answer to an open poll. `took` is the duration of that poll in milliseconds. */
   receive(tickets: Ticket[], took: number): void {
     const { max = 0, ahead = 0 } = this.polls.pop() ?? {};
     if (tickets.length === max + ahead) this.ahead.polled(took);
@@ -80,8 +80,8 @@ export class Lane {
   }
 
   /**
-   * Returns the poll to send now, if any. A *suspect* is a job that ran during crashes. A worker holds only one suspect
-   * at a time, and does not prefetch meanwhile.
+   * Returns the poll to send now, if any. A *suspect* is a job that was running during two crashes. While the worker
+   * runs a suspect, or one waits in this lane, the lane neither asks for further suspects nor prefetches.
    */
   nextPoll(mayAskAhead: boolean, runsSuspect: boolean): Poll | undefined {
     const free = this.concurrency - this.taken - this.waiting.length;

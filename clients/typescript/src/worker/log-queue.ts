@@ -1,7 +1,9 @@
-// The log of a worker that has no logger. A reader of stderr who has stopped cannot stop the worker.
+// Writes log lines to stderr, for a worker without a logger of its own and for the background thread. If the
+// program that reads stderr hangs, an ordinary write would block, and the worker would hang too.
 //
-// While stderr is read, print returns only after its line was written, so a crash loses no line. Once a line has
-// waited for 100 ms, further lines go to a buffer. If that is full they are dropped, and a later line says how many.
+// While stderr is read, `print` returns only after its line was written, so a crash loses no line. Once a line has
+// waited for 100 ms, further lines go to a buffer of 1 MiB. If the buffer is full they are dropped, and a later
+// line, the *notice*, says how many.
 
 import { writeNow } from "./stderr.js";
 
@@ -18,7 +20,7 @@ interface Entry {
 }
 
 const waiting: Entry[] = [];
-let size = 0; // of waiting, in bytes
+let size = 0; // the number of bytes in `waiting`
 let dropped = 0; // lines that no notice counts yet
 let retries: NodeJS.Timeout | undefined; // runs while the log is blocked
 

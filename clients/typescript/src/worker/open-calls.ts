@@ -18,7 +18,7 @@ const insideOnce = new AsyncLocalStorage<Attempt>();
  * them.
  */
 export class OpenCalls {
-  /** The name of each `once`, from its call until it returns. */
+  /** The names of the calls of `once` that have begun and not yet returned. */
   readonly onces = new Set<string>();
   /**
    * Maps the name of each `once` whose function has started to the attempt's age at that start, oldest first. An

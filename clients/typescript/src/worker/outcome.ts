@@ -29,14 +29,15 @@ export const releasedAtStop: Outcome = `${released},"interrupted":true`;
 export const postponed: Outcome = '"outcome":"snoozed","after":"2000ms"';
 
 /**
- * Snoozes a job of a handler of many jobs that got no turn, because too many small calls were running (turns.ts).
- * The job's record then shows that reason.
+ * Snoozes a job of a `handleMany` handler that got no *turn* (a permit to start a call, see turns.ts), because too
+ * many small calls were running. The job's record then shows that reason.
  */
 export const snoozedForTurn = (ms: number): Outcome => `"outcome":"snoozed","after":"${ms}ms","error":"turn"`;
 
 /**
- * Returns the JSON of a result that somebody reads. If only a caller has asked for a result that cannot be sent, the
- * job still completes, because its definition has never promised a result.
+ * Returns the JSON of a result if the definition keeps results, the job is in a flow, or a caller awaits the job. If
+ * only such a caller wants a result that cannot be sent, the job still completes, because its definition has never
+ * promised a result.
  */
 export function resultText(job: Attempt, result: unknown, keepsResult: boolean): string | undefined {
   if (keepsResult || job.isInFlow) return encodeResult(result);
@@ -66,7 +67,7 @@ export function completed(text: string | undefined): Outcome {
   return text === undefined ? done : `${done},"result":${text}`;
 }
 
-/** What an outcome needs to know of its job. Both threads make outcomes. */
+/** The part of a job that its outcome depends on. The background thread builds outcomes too, and has no Attempt. */
 export type Terms = Pick<Attempt, "maxAttempts">;
 
 /** Returns the outcome for an error that a handler has thrown. With `isFinal` the job is dead at once. */

@@ -1,11 +1,13 @@
-// Tracks the programs (child processes) that handlers start, so that none of them outlives its job or its worker.
+// Tracks the programs (child processes) that handlers start, so that they end with a stopped job or with the
+// worker. A program that is spawned with `detached: true` is not tracked.
 //
 // When a job times out or is cancelled, a program such as ffmpeg would otherwise keep running beside the job's next
 // attempt. But a handler may also start a helper that later jobs use too, such as a browser. So a stop ends only
 // the programs that certainly belong to its job.
 //
-// All programs must end when the worker's process ends, even after a SIGKILL. For that, a small shell called the
-// *reaper* runs beside the worker. It is told the current pids, and ends those programs when its input closes.
+// All tracked programs must end when the worker's process ends, even after a SIGKILL. For that, a small shell
+// called the *reaper* runs beside the worker. It is told the current pids, and ends those programs when its input
+// closes.
 
 import { type ChildProcess, type SpawnOptions, spawn } from "node:child_process";
 import type { Socket } from "node:net";

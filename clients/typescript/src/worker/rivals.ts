@@ -1,5 +1,6 @@
-// Of some jobs a node leases only one at a time: the attempts of one job, and the jobs of one ordered group.
-// This file calls them *rivals*. If a job arrives while its rival still runs here, the rival has lost its lease.
+// A node leases only one attempt of a job at a time, and only one job of an ordered group. This file calls jobs
+// that exclude each other in this way *rivals*. If a job arrives while its rival still runs here, the rival has
+// lost its lease. The worker must then stop the rival's handler before it starts the new job.
 
 import type { LeasedJob } from "./protocol.js";
 

@@ -1,3 +1,6 @@
+// The options of a worker, with their defaults. They are checked when the worker is created, so that a mistake
+// shows as a TypeError at the start, and not while jobs run.
+
 import { randomInt } from "node:crypto";
 import { hostname } from "node:os";
 import { type Duration, millis } from "../duration.js";

@@ -26,7 +26,7 @@ export function isTerminated({ killed, signalCode, exitCode }: ChildProcess): bo
   return !killed && (signalCode === "SIGTERM" || exitCode === shellCode);
 }
 
-/** @internal Says whether an error reports such a program. The worker cannot see the program of an execSync itself. */
+/** @internal Says whether an error reports a program that SIGTERM has ended. For execSync that is the only sign. */
 export function namesSigterm(error: unknown, depth = 0): boolean {
   if (typeof error !== "object" || error === null || depth > mostCauses) return false;
   try {

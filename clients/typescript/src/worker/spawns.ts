@@ -13,7 +13,8 @@ interface Spawnable extends ChildProcess {
 
 /**
  * Calls the listener for each program that this thread starts for a handler, unless it is detached or started
- * synchronously. Such a program gets a session of its own, so that Ctrl-C reaches only the worker.
+ * synchronously. Except on Windows, a reported program gets a session of its own, so that Ctrl-C reaches only the
+ * worker.
  */
 export function onSpawn(
   isInHandler: () => boolean,

@@ -1,5 +1,5 @@
-// Writes to stderr without ever blocking. A blocked write would stop the event loop. In another thread it would
-// prevent the exit, because Node.js waits for all its threads.
+// Writes to stderr without blocking, where the system allows that. A blocked write would stop the event loop. In
+// another thread it would prevent the exit, because Node.js waits for all its threads.
 //
 // process.stderr cannot be used. It blocks on a terminal, and on a pipe once a program has inherited that pipe.
 // Otherwise it buffers without a limit, and keeps the process alive until all is read.
@@ -28,7 +28,7 @@ function openStream(): object {
   return kind.isFIFO() || kind.isSocket() ? new Socket({ fd: stderr, readable: false }) : {};
 }
 
-/** Other processes share the mode of the descriptor, and can change it at any time. */
+/** Reports whether a write would block. It is checked each time, because other processes can change that mode. */
 function isBlocking(): boolean {
   try {
     const flags = /^flags:\s*(\d+)/m.exec(readFileSync(`/proc/self/fdinfo/${stderr}`, "latin1"))?.[1] ?? "0";

@@ -17,7 +17,7 @@ const pingEvery = 200;
 
 /** What concerns all workers of the process. main.ts implements it. */
 export interface Process {
-  /** Reports whether a worker holds the job with this number, and has not stopped its handler. */
+  /** Reports whether a worker holds the job with this serial number, and has not stopped its handler. */
   isHealthy(serial: number): boolean;
   /** A worker has begun to drain. */
   changed(): void;
@@ -29,7 +29,7 @@ export interface Process {
 export class Guard {
   readonly #leases: Leases;
   readonly #process: Process;
-  #deadline = Number.POSITIVE_INFINITY; // of the shutdown
+  #deadline = Number.POSITIVE_INFINITY; // when the shutdown timeout ends
   #pingedAt = Number.NEGATIVE_INFINITY;
   #lookedAt = Number.NEGATIVE_INFINITY;
   #answered = true;

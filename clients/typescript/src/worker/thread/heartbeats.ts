@@ -2,9 +2,9 @@
 // thread sends all leases to a node, together with each job's new progress and log lines. The answer says which
 // jobs were cancelled or taken away, and their handlers are then stopped.
 //
-// If no node has answered for a whole lease, the handlers are stopped too, because other workers may have their
-// jobs by now. The exception is an outage of Redis that a node has reported, since all leases restart when Redis is
-// back.
+// If no node has answered for as long as the option `lease` says, the handlers are stopped too, because other
+// workers may have their jobs by now. The exception is an outage of Redis that a node has reported, since all
+// leases restart when Redis is back.
 
 import type { ApiError } from "../../errors.js";
 import { takeBatch } from "../../json.js";

@@ -1,7 +1,7 @@
 // The state that the parts of the background thread share for one worker. A *lease* is the right to run one attempt
-// of a job. The Watch adds a lease when a poll brings its job, heartbeats renew it, and it is removed when a node
-// has its outcome or has taken the job away. All three kinds of request go through `post`, which notes whether the
-// nodes can be reached.
+// of a job. The class Watch adds a lease when a poll brings its job, heartbeats renew it, and it is removed when a
+// node has its outcome or has taken the job away. Polls, heartbeats and outcomes are all sent through `post`, which
+// notes whether the nodes can be reached.
 
 import type { ApiError } from "../../errors.js";
 import { type Call, failed, type Nodes, type Tries } from "../../nodes.js";
@@ -46,11 +46,11 @@ const warnEvery = 30_000;
 
 /** The leases of one worker, and its connections to the nodes and to the main thread. */
 export class Leases {
-  /** By the serial numbers of their cells. */
+  /** The leases of this worker, by the serial numbers of their jobs. */
   readonly held = new Map<number, Lease>();
-  /** A node has answered a call. */
+  /** True once a node has answered a request. */
   hasAnswer = false;
-  /** Why the last call got no answer. */
+  /** Why the last request got no answer. */
   outage: string | undefined;
   #warnedAt = Number.NEGATIVE_INFINITY;
 

@@ -2,7 +2,7 @@
 // service as started only when it can really take jobs, and its watchdog restarts a process whose event loop is
 // stuck. The messages are:
 //
-//	READY      a node has answered each worker
+//	READY      a node has answered each worker that is not paused
 //	STATUS     one line for people, whenever it changes
 //	WATCHDOG   regularly, unless the event loop is stuck. It goes on without nodes, since a restart would not help
 //	STOPPING   all workers are shutting down, with the time that this may take
@@ -13,7 +13,7 @@ import { troubleOf, type Vitals } from "./vitals.js";
 
 const checkStarting = 20;
 const checkRunning = 1000;
-const patience = 5000; // for systemd-notify
+const patience = 5000; // milliseconds that a run of systemd-notify may take
 const longestStatus = 500;
 
 /** Sends the messages with the program systemd-notify, because Node has no datagram Unix sockets. */

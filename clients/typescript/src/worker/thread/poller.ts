@@ -14,7 +14,9 @@ import type { Leases } from "./leases.js";
 import type { Settler } from "./settler.js";
 import type { Watch } from "./watch.js";
 
-const waitWithoutSuspects = 1000; // shorter, so that the next suspect can come soon after this worker's suspect ends
+// The wait of a poll that excludes suspects (jobs that ran during crashes). It is shorter than the usual wait, so
+// that the next suspect can come soon after this worker's suspect ends.
+const waitWithoutSuspects = 1000;
 const overdue = 3000; // a node holds a poll at most 2 s beyond its wait
 const mostKinds = 1000;
 const mostOtherKinds = 100;
@@ -35,7 +37,7 @@ export class Poller {
     this.#leases = leases;
     this.#settler = settler;
     this.#watch = watch;
-    setMaxListeners(0, this.#closed.signal, this.#hangUp.signal); // one for each lane
+    setMaxListeners(0, this.#closed.signal, this.#hangUp.signal); // each lane adds a listener
   }
 
   /** Makes one poll. It answers the main thread even after a failure, because that thread then plans the next poll. */

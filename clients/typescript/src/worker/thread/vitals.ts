@@ -6,7 +6,7 @@ import { longestPoll, stopGrace } from "../protocol.js";
 import type { Process } from "./guard.js";
 import type { Leases } from "./leases.js";
 
-const lastWords = 3000; // for the code after run()
+const lastWords = 3000; // milliseconds left to the application's code after run()
 const longestStop = 365 * 86_400_000;
 
 /** The state of one worker. */
@@ -15,7 +15,7 @@ export class Vitals {
   draining = false;
   readonly leases: Leases;
   readonly #process: Process;
-  #pingedAt: number | undefined; // while the main thread has not answered
+  #pingedAt: number | undefined; // set while a ping to the main thread has no answer
 
   constructor(leases: Leases, process: Process) {
     this.leases = leases;

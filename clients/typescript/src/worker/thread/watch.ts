@@ -16,8 +16,10 @@ import type { Settler } from "./settler.js";
 
 const tick = 50;
 const waitAhead = 100;
-const waitForMain = 400; // after a timeout; the main thread's report is better, as it may have the stack
-// For a job that has waited in vain for a stopped handler. If it were released, it would come back at once.
+// After a timeout, the main thread gets this long to report it, because its report may include the handler's stack.
+const waitForMain = 400;
+// The outcome of a *parked* job whose wait is over: it has waited for a stopped handler of the same job or ordered
+// group, which has not returned. If the job were released, it would come back at once.
 const snoozed = '"outcome":"snoozed","after":"1000ms"';
 
 /** The watch of one worker. */
