@@ -20,11 +20,11 @@ import (
 //
 // So every 15 s, a node runs a round of joining. It collects the addresses at which nodes should be (the seeds,
 // Config.Peers, and lost members), and joins those that are not members. One join usually brings all other members
-// along. The rounds also reveal lasting problems, such as a blocked port, which are reported as warnings after
-// three rounds.
+// along. The rounds also reveal lasting problems, such as a blocked port. Most of these are reported as warnings
+// once they have lasted three rounds.
 
 const (
-	lookupTimeout    = 2 * time.Second // for Peers and for resolving all names in a round
+	lookupTimeout    = 2 * time.Second // the time that a round has for calling Peers and resolving names
 	joinWorkers      = 3               // joins at the same time
 	connectWorkers   = 64              // addresses tried at the same time, if there are many
 	roundLimit       = 6 * time.Second // a round starts no more connections after this time

@@ -19,14 +19,14 @@ import (
 // into the 512 bytes that memberlist allows.
 
 const (
-	keepLeft = 10 * time.Minute
-	keepDead = 6 * time.Hour // lost members are looked for during this time
-	maxGone  = 1000          // dead and left members that are remembered
+	keepLeft = 10 * time.Minute // how long a member that has left stays in the table
+	keepDead = 6 * time.Hour    // lost members are looked for during this time
+	maxGone  = 1000             // dead and left members that are remembered
 )
 
-// memberTable is this node's view of all members. The callbacks of memberlist write it, and all other code reads
-// it. No code calls memberlist while it holds the table's lock. The indexes make frequent lookups cost the same in
-// a cluster of any size.
+// memberTable is this node's view of all members. It is filled by the callbacks of memberlist. No code calls
+// memberlist while it holds the table's lock. The indexes make frequent lookups cost the same in a cluster of any
+// size.
 type memberTable struct {
 	mu        sync.Mutex
 	byName    map[string]*Member
@@ -34,9 +34,9 @@ type memberTable struct {
 	byAddr    map[string][]*Member // only live members and this one
 	ordered   []*Member            // by name; a Member is replaced, never changed, so it can be copied without the lock
 	others    int                  // the number of live members other than this node
-	ours      int                  // 1 while this member is alive
+	ours      int                  // 1 while this node itself is alive, otherwise 0
 	lost      int                  // the number of dead members
-	closed    atomic.Bool          // Run has ended; later callbacks are ignored
+	closed    atomic.Bool          // this node has left, so later callbacks are ignored
 	changed   chan struct{}        // one slot
 	alone     chan struct{}        // one slot: the last other member has died
 }
@@ -234,8 +234,8 @@ type Member struct {
 }
 
 // duplicates returns the values of key, such as a name or an address, that several live members have shared for at
-// least the time together. A member counts only while its session sends heartbeats. Gossip may take long to notice
-// that a killed node is gone, and the restarted node has the same name and address.
+// least the duration in "together". A member counts only while its session sends heartbeats, because gossip may
+// take long to notice that a killed node is gone, and the restarted node has the same name and address.
 func duplicates(members []Member, now time.Time, together time.Duration, beats func(session string) bool, key func(Member) string) []string {
 	seen, found := map[string]bool{}, []string{}
 	for _, m := range members {

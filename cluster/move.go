@@ -32,7 +32,7 @@ type identity struct {
 	uses       []netip.Addr // the bound and the advertised IP address
 }
 
-// place is a result of Config.Resolve.
+// place is a pair of addresses at which gossip can run: the address to bind, and the address to advertise.
 type place struct{ bind, advertise endpoint }
 
 // addressWatch is what Run remembers of the addresses of the machine.
@@ -196,7 +196,7 @@ func (r *memberTable) hasMoved(gone *Member) bool {
 // for some seconds after its shutdown, and would declare the members of its successor dead.
 type memberEvents struct {
 	delegate
-	name string // of this node in that memberlist
+	name string // the gossip name of this node in that memberlist
 }
 
 func (e memberEvents) NotifyJoin(n *memberlist.Node)   { e.pass(e.delegate.NotifyJoin, n) }

@@ -17,9 +17,8 @@ import (
 // metrics. A problem usually lasts, and is seen again every few seconds. To keep the log readable, its warning is
 // repeated only after 1, 2, 4 ... 60 minutes.
 
-// Trouble is the kind of a warning. No job is lost in any of these states,
-// since gossip decides nothing, but the jobs of a dead node may return only
-// after the whole lease.
+// Trouble is the kind of a warning. No job is lost in any of these states, since gossip alone declares no node
+// dead, but the jobs of a dead node may return only after the whole lease.
 type Trouble string
 
 // The kinds of warnings.
@@ -73,9 +72,10 @@ const (
 type warnings struct {
 	log zerolog.Logger
 
-	// reword replaces the flags in an advice, for a node in an application. It is set before the first report.
+	// reword adapts an advice to a node inside an application, which has fields of Config in place of flags. It is
+	// set before the first report.
 	reword     func(advice string) string
-	silent     atomic.Bool  // the node is shutting down
+	silent     atomic.Bool  // the node is leaving, for a shutdown or a move
 	suspicions atomic.Int64 // how often this node has suspected others
 
 	// hasNoAddress is true while the machine lacks the address of this node. That explains all other troubles,
@@ -93,9 +93,9 @@ type cause struct {
 	last    time.Time
 	next    time.Time // earliest time of the next log line
 	gap     time.Duration
-	who     map[string]bool // since the last line
-	more    int             // others that are not in who
-	refuted []time.Time     // only for Suspected: the latest times
+	who     map[string]bool // the nodes concerned since the last log line
+	more    int             // how many further nodes did not fit into "who"
+	refuted []time.Time     // only for Suspected: when this node last refuted suspicions
 }
 
 func newWarnings(log zerolog.Logger) *warnings {

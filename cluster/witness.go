@@ -22,8 +22,8 @@ import (
 // be slow. The witness shortens that wait. It opens a TCP connection to the node's gossip port. If the connection
 // is refused, nothing listens there, so the process has ended.
 //
-// A firewall or a wrong address can refuse connections too. So a node connects to each new member once in advance
-// (Meet), and a later failure counts as evidence only if that first connection has succeeded.
+// A firewall or a wrong address can refuse connections too. So a node connects to each new member in advance
+// (Meet), and a later failure counts as evidence only if such a connection has succeeded.
 //
 // PingTCP and PingUDP, at the end of the file, let a program that is not a member check whether a gossip port is
 // reachable.
@@ -49,7 +49,7 @@ func (e Evidence) Enough(dead bool) bool {
 
 const (
 	maxProbeTargets = 4096            // sessions remembered; the one tried longest ago is forgotten first
-	probeRetry      = 2 * time.Second // after a failed attempt
+	probeRetry      = 2 * time.Second // the least wait after a failed attempt
 	probeWorkers    = 4
 )
 
@@ -73,10 +73,9 @@ func newProbeTargets() *probeTargets {
 	return &probeTargets{bySession: map[string]probeTarget{}, queue: make(chan string, maxProbeTargets)}
 }
 
-// Meet makes Run connect to the gossip address of a session, so that Witness
-// can give evidence about it later. It returns at once. It can be called often:
-// a session that was reached there is not tried again, and a failed attempt is
-// repeated after 2 s at the soonest. Run calls it for all members.
+// Meet makes Run connect to the gossip address of a session, so that Witness can give evidence about it later. It
+// returns at once. It can be called often: a session that was reached there is not tried again, and a failed
+// attempt is repeated after 2 s at the soonest. Run calls it for each other live member that has a session.
 func (c *Cluster) Meet(session, addr string) { c.probed.add(session, addr, time.Now()) }
 
 func (a *probeTargets) add(session, addr string, now time.Time) {

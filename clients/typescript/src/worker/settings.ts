@@ -90,7 +90,10 @@ export interface Settings {
   health: Address | undefined;
 }
 
-/** Containers can share both the host name and the process id. Nodes find the host only before numbers. */
+/**
+ * Returns HOST:PID:NUMBER. The random number is needed because containers can share both the host name and the process
+ * id. It has only digits, because a node finds the host by cutting numbers off the end of the name.
+ */
 function defaultName(): string {
   return `${hostname().slice(0, 80)}:${process.pid}:${randomInt(10_000_000, 100_000_000)}`;
 }

@@ -16,8 +16,8 @@ import (
 
 // Scripts and supervisors act on the exit code of kelpie, and people on its message. A command supplies both by
 // just returning an error. It can attach an exit code and a hint with Errorf and its relatives. For the errors of
-// package queue, CodeOf knows the code. report prints the result in the same form for all commands: "kelpie:
-// MESSAGE", and below it "hint: ADVICE".
+// package queue, CodeOf knows the code. The function report prints the result in the same form for all commands:
+// "kelpie: MESSAGE", and below it "hint: ADVICE".
 
 // The exit codes. Those above 63 are taken from sysexits.h.
 const (
@@ -107,7 +107,7 @@ var codes = []struct {
 	{queue.ErrBadInput, ExitUsage},
 }
 
-// CodeOf returns the exit code for an error. A code that was attached to the error wins over the table codes, and
+// CodeOf returns the exit code for an error. A code that was attached to the error wins over the table "codes", and
 // the default is ExitFailed.
 func CodeOf(err error) int {
 	if f, ok := errors.AsType[*fault](err); ok {

@@ -43,7 +43,7 @@ func NewLog(w io.Writer, level zerolog.Level) zerolog.Logger {
 	return l
 }
 
-// formatFor returns a logger that writes to the writer to, in the format that suits stream.
+// formatFor returns a logger that writes to "to". Its format depends on stream, which is where the lines end up.
 func formatFor(stream, to io.Writer) zerolog.Logger {
 	to = forJournal(stream, to, asWarning) // lines without a level come from the standard library's log
 	if IsTerminal(stream) {
@@ -89,7 +89,7 @@ func console(w io.Writer) zerolog.ConsoleWriter {
 // and errors.
 type journal struct {
 	to       io.Writer
-	priority byte // of lines without a level
+	priority byte // the priority of lines without a level
 }
 
 const (

@@ -145,7 +145,7 @@ func (l *Listing) page() error {
 	return cmp.Or(l.Out.keep(w.Flush()), l.Out.Flush())
 }
 
-// End finishes the list. If a table has no rows, it writes the text empty, such as "no jobs", to w instead.
+// End finishes the list. If a table has no rows, it writes the argument "empty", such as "no jobs", to w instead.
 func (l *Listing) End(w io.Writer, empty string) error {
 	switch {
 	case l.Out.JSON && l.N == 0:
@@ -160,8 +160,8 @@ func (l *Listing) End(w io.Writer, empty string) error {
 	return l.Out.Flush()
 }
 
-// EndPartial is like End for a list that may be incomplete. missing says why items are missing, or is nil.
-// EndPartial returns missing, unless the write fails.
+// EndPartial is like End for a list that may be incomplete. The error "missing" says why items are missing, or is
+// nil. EndPartial returns that error, unless the write fails.
 func (l *Listing) EndPartial(missing error, w io.Writer, empty string) error {
 	if missing != nil {
 		empty = "" // do not claim that there are no items

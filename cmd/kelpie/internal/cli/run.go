@@ -7,9 +7,9 @@
 // list is an array, [] if it is empty. It is written item by item, so that a list of any length needs little
 // memory.
 //
-// Each flag has an environment variable, such as KELPIE_DRAIN_TIMEOUT for --drain-timeout, and the flag wins if
-// both are set. Flags that confirm an action, such as --yes and --all, have no variable, and neither do the sizes
-// of a benchmark. The exit codes come from sysexits.h where one fits; see exit.go.
+// Most flags have an environment variable, such as KELPIE_DRAIN_TIMEOUT for --drain-timeout, and the flag wins if
+// both are set. Flags that are marked with CommandLineOnly have no variable, above all those that confirm an
+// action, such as --yes and --all. The exit codes come from sysexits.h where one fits; see exit.go.
 //
 // Not promised: the tables for people may change with any release. Scripts should read the JSON.
 package cli
@@ -228,7 +228,7 @@ func writeError(err error) error {
 	return nil
 }
 
-// Group makes cmd a command that only groups the subcommands below. Running it without a valid subcommand is a
+// Group makes cmd a command that only groups the given subcommands. Running it without a valid subcommand is a
 // usage error. By default cobra would print the help and succeed, even for an unknown name.
 func Group(cmd *cobra.Command, below ...*cobra.Command) *cobra.Command {
 	cmd.AddCommand(below...)

@@ -17,8 +17,8 @@ import (
 
 // The same command may be run by a person at a terminal, or by a script. A person should be asked before something
 // is deleted, and see a progress bar. A script must never hang at a question, or find a bar in its log. The helpers
-// here tell the two apart. Without a terminal, a command that would ask fails unless it has --yes, and no progress
-// bar is shown.
+// here tell the two apart. Without a terminal, a command that would ask fails unless it has --yes or --dry-run, and
+// no progress bar is shown.
 
 // IsTerminal reports whether a stream is a terminal, so that a person sees it.
 func IsTerminal(stream any) bool {

@@ -92,7 +92,7 @@ func (f *nodeFlags) check(cmd *cobra.Command, names []string) error {
 	return cli.CheckNames("node", names)
 }
 
-// change applies do to all sessions of the named nodes, and returns these sessions.
+// change calls "do" with all sessions of the named nodes, and returns these sessions.
 func (f *nodeFlags) change(cmd *cobra.Command, c *queue.Client, names []string, do func(context.Context, []nodestore.NodeInfo) error) ([]nodestore.NodeInfo, error) {
 	infos, err := findNodes(cmd, &f.Connection, c, names)
 	if err != nil {

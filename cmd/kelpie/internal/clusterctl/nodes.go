@@ -253,8 +253,8 @@ func (l liveness) alive(n nodestore.NodeInfo) bool {
 type nodeCheck func([]nodestore.NodeInfo) (missing string, err error)
 
 // waitForNodes reads the nodes every 100 ms until check reports that nothing is missing. It keeps trying while
-// Redis fails. When the timeout has passed, it calls more, unless that is nil, and waits for as much longer as more
-// returns.
+// Redis fails. When the timeout has passed, it calls the function "more", unless that is nil, and extends the wait
+// by the duration that it returns.
 func waitForNodes(ctx context.Context, s *connect.Connection, c *queue.Client, timeout time.Duration, check nodeCheck, more func() time.Duration) error {
 	deadline := time.After(timeout)
 	tick := time.Tick(100 * time.Millisecond)

@@ -214,8 +214,8 @@ func masterText(m overview.Master) string {
 	return fmt.Sprintf("%s %d%%", m.Addr, m.Share)
 }
 
-// wrap breaks a text into printable lines that fit into width. The first line begins with mark, and the other lines
-// are indented by the length of mark.
+// wrap breaks a text into printable lines that fit into width. The first line begins with the label "mark", and the
+// other lines are indented by the length of that label.
 func wrap(mark, text string, width int) (lines []string) {
 	line := mark
 	for word := range strings.FieldsSeq(cli.OneLine(text)) {

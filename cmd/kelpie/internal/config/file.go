@@ -5,7 +5,8 @@
 // no flag.
 //
 // Reading does not stop at the first mistake. All faults are collected with their line and column, so that the user
-// can correct them in one go. A message never quotes text that may be a password.
+// can correct them in one go. The messages leave out the values of secret settings, and other text that is likely
+// to be a password.
 package config
 
 import (
@@ -304,7 +305,7 @@ func pairs(n *yaml.Node, flag cli.ListValue) (all []text, err error) {
 	return all, nil
 }
 
-// scalar returns a single value as it is written, whatever its YAML type is, with the text before put in front.
+// scalar returns a single value as it is written, whatever its YAML type is, with the prefix "before" put in front.
 func scalar(n *yaml.Node, before string) ([]text, error) {
 	switch {
 	case n.Kind == yaml.AliasNode:

@@ -23,7 +23,8 @@ type Reloaded struct {
 
 const reloadedFile = "reloaded"
 
-// Leave writes the answer. It ignores errors, because a missing answer only causes a needless restart of the node.
+// Leave writes the answer into the state directory. It ignores errors, because a missing answer only causes a
+// needless restart of the node.
 func (r Reloaded) Leave(stateDir string) {
 	if stateDir != "" {
 		text, _ := json.Marshal(r) // it has only a bool

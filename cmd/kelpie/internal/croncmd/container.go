@@ -12,8 +12,9 @@ import (
 	"github.com/kelpiehq/kelpie/node/command"
 )
 
-// outsideProcess1 returns a command body that calls runAgent. As process 1 of a container it starts the agent
-// as a child instead, so that entries can write to /proc/1/fd/1: see program.RunAsInit.
+// outsideProcess1 returns a command body that calls runAgent. As process 1 of a container it starts the agent as a
+// child instead. Crontab entries write to /proc/1/fd/1 to reach the container's log, but the agent hides its files
+// in /proc from them, to protect its token.
 func outsideProcess1(runAgent cli.RunFunc) cli.RunFunc {
 	return func(cmd *cobra.Command, paths []string) error {
 		if os.Getpid() != 1 {

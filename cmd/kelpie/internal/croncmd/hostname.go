@@ -15,6 +15,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 )
 
+// When the name of a machine changes, the agent cannot always tell whether the machine was renamed or is a clone.
+// With "kelpie cron host", an operator decides that. The command only writes the chosen name into the agent's state
+// folder, where a running agent finds it within seconds.
+
 const hostHelp = `Say which host this machine is in Kelpie, after its name has changed. Run it on that machine, as the
 user of the agent.
 

@@ -8,9 +8,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/plaintext"
 )
 
-// This file handles a crontab that has become blank. A template that fails leaves such a file, and so does a full disk.
-// To take that for a deletion would end its entries in silence. So their schedules stay, and the host has a fault,
-// until an operator deletes the file or writes a comment into it.
+// This file handles a crontab that has become blank. A template that fails leaves such a file, and so does a full
+// disk. If the agent took that for a deletion, it would remove the schedules of the file's entries, and nobody
+// would be told. So the schedules stay, and the agent reports a fault, until an operator deletes the file or writes
+// a comment into it.
 
 // blankFiles returns the paths of the crontabs that have only white space.
 func (l *lines) blankFiles() (paths []string) {
@@ -31,7 +32,8 @@ func (l *lines) own() []table.Line {
 func (s *syncer) blankFaults(from *lines) (faults []string, _ error) {
 	blank := from.blankFiles()
 	hasHadEntries := s.state.lists
-	if s.IsShared && blank != nil { // it has no state, so it asks which schedules its files lack
+	// an agent with --name has no state file, so a dry run shows which schedules its files lack
+	if s.IsShared && blank != nil {
 		answer, err := s.put(s.hostApp(), syncRequest{Revision: revisionAt(from.changed.Own), Schedules: schedulesOf(from.own()), Force: true, DryRun: true})
 		if err != nil {
 			return nil, err

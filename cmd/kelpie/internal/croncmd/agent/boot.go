@@ -33,7 +33,8 @@ import (
 // its user yet, or its home folder does not answer. The agent then tries again every 5 s for 5 minutes.
 
 const (
-	// looksAfterBoot is for how many looks at the crontabs, 5 minutes' worth, the agent tries to start an entry.
+	// looksAfterBoot limits how long the agent tries to start an entry: for 60 of its readings of the crontabs,
+	// which are 5 s apart.
 	looksAfterBoot = 60
 
 	bootFaultsFile = "faults.json"
@@ -107,8 +108,8 @@ func (a *Agent) bootLinesOf(f files.File, all []table.Line) (found []table.Line)
 		case l.File != f.Path || !isDue:
 		case l.AtBoot && l.RunsOn(a.Host.Name):
 			found = append(found, l)
-		// l stands for a file that is refused as a whole, so all lacks the file's entries. Parse the file to
-		// see whether a @reboot entry is affected.
+		// l stands for a file that is refused as a whole, so the list "all" lacks the file's entries. Parse the
+		// file to see whether a @reboot entry is affected.
 		case l.Number == 0:
 			parsed, _ := crontab.Parse(f.Path, f.Text)
 			for _, entry := range parsed {
@@ -291,8 +292,8 @@ func (b *boot) resume(folder string) {
 	_ = json.Unmarshal(text, &b.faults)
 }
 
-// openFaults returns the faults that still count, because their crontabs have not changed since the boot. now
-// contains the present crontabs.
+// openFaults returns the faults that still count, because their crontabs have not changed since the boot. The
+// argument "now" contains the present crontabs.
 func (b *boot) openFaults(now []files.File) (all []string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -28,9 +28,9 @@ func (l refusedLine) fault() string {
 	return fmt.Sprintf("%s: its schedule is refused: %v", l.Place(), l.cause)
 }
 
-// findRefused returns the entries to blame after the nodes have refused a sync of own with the error cause. It
-// finds them by bisection with dry runs. It returns the error cause if no single entries are to blame, or too
-// many.
+// findRefused returns the entries to blame after the nodes have refused a sync of the entries "own" with the error
+// "cause". It finds them by bisection with dry runs. It returns that error if no single entries are to blame, or
+// too many.
 func (s *syncer) findRefused(own []table.Line, revision string, cause error) (refused []refusedLine, _ error) {
 	var added []string // the schedules that the accepted dry runs would create
 	var search func(some []table.Line) error

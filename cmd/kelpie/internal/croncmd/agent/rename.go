@@ -7,14 +7,16 @@ import (
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 )
 
-// This file handles a host whose name has changed. Package statedir has judged whether it was renamed or cloned.
+// This file handles a host whose name has changed. Package statedir tries to tell whether the machine was renamed
+// or cloned. If it cannot, the host is "in doubt".
 //
-// Suppose that db1 boots as ip-10-0-0-7, and that this cannot be judged. If the agent took the jobs of db1, a clone
-// would steal them from the original. If it made new schedules, a renamed host would start its paused entries. So a
-// host in doubt does neither. Its clock starts the entries, as cron would, and the pauses of db1 apply. Its polls tell
-// the nodes both names, which makes a problem, and "kelpie cron host" ends the doubt.
+// Suppose that db1 boots as ip-10-0-0-7, and is in doubt. If the agent took the jobs of db1, a clone would steal
+// them from the original. If it made new schedules, a renamed host would start its paused entries. So the agent
+// does neither. It starts the entries by the host's clock, as cron would, and the pauses of db1 apply. Its polls
+// tell the nodes both names, so that operators see a problem. The doubt ends when an operator runs "kelpie cron
+// host".
 
-// noteName records the name of the host, unless that is in doubt.
+// noteName records the name of the host in the state folder, unless the host is in doubt.
 func (a *Agent) noteName() {
 	switch name := a.Name; {
 	case name.InDoubt:
@@ -23,7 +25,8 @@ func (a *Agent) noteName() {
 		if name.Name != name.Present {
 			a.Log.Info().Msgf("this host is now called %s, and keeps the name %s in Kelpie; to change that: kelpie cron host %[1]s", name.Present, name.Name)
 		}
-		_ = a.Folder.Decide(name.Name, name.Present) // the state file reports a folder that cannot be written
+		// if the folder cannot be written, saving the state file fails too, and reports that
+		_ = a.Folder.Decide(name.Name, name.Present)
 	}
 	a.decidedAt = a.Folder.DecidedAt()
 }
@@ -35,15 +38,16 @@ func (a *Agent) enterDoubt() {
 	}
 }
 
-// noteRefusal handles the error of a poll of the host's queue. If the token of a renamed host lacks the former queue,
-// an operator may have meant to make it a new host. Its entries must not stop for that.
+// noteRefusal handles the error of a poll of the host's queue. If the token of a renamed host may not use the queue
+// of the former name, an operator may have meant to make it a new host. The host is then in doubt, so that its
+// entries still run by the clock.
 func (a *Agent) noteRefusal(err error) {
 	if a.Name.Name != a.Name.Present && hasStatus(err, http.StatusForbidden) {
 		a.enterDoubt()
 	}
 }
 
-// namesForOn returns the names to which the host answers in the option on.
+// namesForOn returns the host names that an entry's option "on" is matched against.
 func (a *Agent) namesForOn() []string {
 	name := a.Name
 	name.InDoubt = name.InDoubt && !a.isConfirmed.Load()
@@ -63,7 +67,8 @@ func (a *Agent) followDecision() {
 		a.StopWhenIdle()
 		return
 	}
-	// The entries with on= come first, because a sync would remove the schedules of those that are missing.
+	// Apply the entries again before the syncer wakes. Entries whose option "on" has the former name run here
+	// again, and a sync without them would remove their schedules.
 	a.isConfirmed.Store(true)
 	applied := a.applied.Load()
 	a.apply(applied.look, applied.changed)
@@ -73,8 +78,9 @@ func (a *Agent) followDecision() {
 	}
 }
 
-// announceDoubt replaces a poll of the host's queue. It asks for a kind that has no jobs. The token may have the queue of
-// only one of the two names, and only the former queue has the pauses that apply.
+// announceDoubt replaces a poll of the host's queue while the host is in doubt. It asks for a kind that has no
+// jobs. It tries the queues of both names, because the token may allow only one of them. The former name comes
+// first, because only its queue has the pauses that apply.
 func (a *Agent) announceDoubt(c *client, wait time.Duration) (err error) {
 	for _, host := range []string{a.Name.Name, a.Name.Present} {
 		var header http.Header

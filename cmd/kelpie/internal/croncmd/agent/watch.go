@@ -80,8 +80,8 @@ type recentLook struct {
 	all     []table.Line
 }
 
-// settled returns the entries, including every edit that was made before the time since. It can block while
-// watch applies an edit: see lookUntilSettled.
+// settled returns the entries, including the edits that were made before the time "since". It can block for up to
+// 15 s while watch applies an edit, and then goes on without that edit.
 //
 // It reuses the last look if that look began no earlier than since, is less than 5 s old, and watch has applied
 // nothing meanwhile. So all jobs of a tick share one look. A host with 999 files would otherwise read them all

@@ -16,6 +16,10 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// A crontab has no syntax for what Kelpie adds to cron, such as a timeout or the hosts on which an entry runs. So
+// these options stand in a comment above the entry, such as "# kelpie: name=backup on=db1". Cron ignores the
+// comment, so the file still works under cron.
+
 // Options come from the comments "# kelpie:" above a crontab entry.
 type Options struct {
 	name string
@@ -28,8 +32,8 @@ type Options struct {
 	Timeout time.Duration
 }
 
-// RunsOn reports whether the option on allows the entry to run on host. A pattern may match the whole name of
-// the host, or the part before the first dot.
+// RunsOn reports whether the option "on" allows the entry to run on host. A pattern may match the whole name of the
+// host, or the part before the first dot.
 func (o Options) RunsOn(host string) bool {
 	host = strings.ToLower(host)
 	short, _, _ := strings.Cut(host, ".")

@@ -33,7 +33,7 @@ var fields = [5]field{
 	{"weekday", 0, 7, strings.Fields("SUNDAY MONDAY TUESDAY WEDNESDAY THURSDAY FRIDAY SATURDAY")},
 }
 
-const day, weekday = 2, 4 // in fields
+const day, weekday = 2, 4 // the indexes of these two columns in the array "fields"
 
 var shortForms = map[string]string{
 	"@hourly": "0 * * * *", "@daily": "0 0 * * *", "@midnight": "0 0 * * *", "@weekly": "0 0 * * 0",

@@ -69,7 +69,7 @@ func (f finder) look(paths []string) (all []File, modified time.Time) {
 }
 
 func realPath(folder string) string {
-	resolved, _ := filepath.EvalSymlinks(folder) // the read names what is wrong
+	resolved, _ := filepath.EvalSymlinks(folder) // after an error, reading the file reports what is wrong
 	return cmp.Or(resolved, folder)
 }
 
@@ -102,7 +102,8 @@ func (f finder) inFolder(folder string) (all []File) {
 var (
 	notInCronD = regexp.MustCompile(`[^A-Za-z0-9_-]`)
 	leftover   = regexp.MustCompile(`^[.#]|^tmp\.|~$|\.(bak|old|orig|save|swp|tmp|disabled|off|[\d-]{6,}|dpkg-\w+|rpm\w+)$`)
-	notInUse   = regexp.MustCompile(`\.(backup|dist|example|sample|cfsaved|ucf-\w+)$`) // outside cron.d, such a file runs
+	// these endings count only in cron.d; elsewhere such a file runs
+	notInUse = regexp.MustCompile(`\.(backup|dist|example|sample|cfsaved|ucf-\w+)$`)
 )
 
 // entry reads a file of a folder, unless its name says that it is no crontab.

@@ -15,9 +15,9 @@ import (
 )
 
 // The agent ("kelpie cron") runs the commands in a crontab, often as root. Whoever can change that file can
-// therefore run any command. So a crontab is refused if another user owns it or can write to it. The same holds for
-// every folder and symbolic link on the way to the file, because whoever controls one of those can put another file
-// in its place.
+// therefore run any command. So a crontab is refused if another user owns it or can write to it. Only a personal
+// crontab may belong to the user as whom it runs. The folders and symbolic links on the way to the file are checked
+// too, because whoever controls one of those can put another file in its place.
 
 // rules decide who may have write access to a crontab and its folders. Root and the user of this process always
 // may.
@@ -47,10 +47,10 @@ func wrongOwner(path string) error {
 }
 
 // checkMode returns an error if the group or others can write to a file or folder. It makes two exceptions for a
-// plain crontab, which is any file other than /etc/crontab and those in cron's usual folders. The user's own group
-// may write, unless the user is root, because that is the default on many laptops. And a folder on a read-only
-// mount may have any mode, because Kubernetes mounts such folders with the mode 777. A read-only mount does not
-// excuse a file, because another user can still change that file through the mount's source.
+// plain crontab, which is one that runs as the user of the agent (see crontab.SortOf). The user's own group may
+// write, unless the user is root, because that is the default on many laptops. And a folder on a read-only mount
+// may have any mode, because Kubernetes mounts such folders with the mode 777. A read-only mount does not excuse a
+// file, because another user can still change that file through the mount's source.
 func (r rules) checkMode(path string, info fs.FileInfo) error {
 	others := info.Mode().Perm() & 0o022
 	if r.sort == crontab.Plain && os.Geteuid() != 0 && int(info.Sys().(*syscall.Stat_t).Gid) == os.Geteuid() {

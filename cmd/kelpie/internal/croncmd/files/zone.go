@@ -8,6 +8,10 @@ import (
 	"time"
 )
 
+// Cron reads the times of a crontab in the host's time zone. In Kelpie a node computes these times, so a schedule
+// must carry the name of that zone, such as Europe/Berlin. Go does not tell the name of the local zone, so it is
+// taken from the variable TZ or from the files in /etc.
+
 var zoneInPath = regexp.MustCompile(`zoneinfo[^/]*/(?:posix/|right/)?(.+)`)
 
 // Zone returns the name of the host's time zone, or "" if it has none that a node would know.

@@ -4,8 +4,8 @@ package program
 
 import "errors"
 
-// HideAgent works only on Linux.
+// HideAgent does nothing, because only Linux lets the agent hide its token from its programs in this way.
 func HideAgent() error { return nil }
 
-// RunAsInit works only on Linux.
+// RunAsInit returns an error, because it is needed only for process 1 of a Linux container.
 func RunAsInit() (exitCode int, _ error) { return 0, errors.ErrUnsupported }

@@ -8,6 +8,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// A program starts in the home folder of its user, which may be on a network file system. If that file system
+// hangs, the start would hang too, and in the end the whole agent. So the folder is tested first, and the run fails
+// if the folder does not answer within 30 s.
+
 const folderWait = 30 * time.Second
 
 // probes contains a channel for each folder whose check is under way, so that a folder which hangs ties up only

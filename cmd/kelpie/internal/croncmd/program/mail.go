@@ -14,6 +14,10 @@ import (
 	"unicode"
 )
 
+// Cron mails whatever a command prints, and people rely on those mails. So the agent sends them too, through the
+// host's sendmail and with cron's subject line. It obeys the same variables of the crontab, such as MAILTO and
+// MAILFROM.
+
 const mailTimeout = time.Minute
 
 // Mail passes the output of a run to sendmail, which runs as the entry's user. It does nothing if there is no
@@ -38,7 +42,8 @@ func (p *Program) Mail(ctx context.Context, host, output string) error {
 	if from != "" {
 		args = append(args, "-f"+from)
 	}
-	subject := fmt.Sprintf("Cron <%s@%s> %.200s", cmp.Or(p.line.User, OwnName()), host, p.line.Command) // filters of mail know this
+	// cron's form, which mail filters rely on
+	subject := fmt.Sprintf("Cron <%s@%s> %.200s", cmp.Or(p.line.User, OwnName()), host, p.line.Command)
 	contentType, encoding, body := p.encode(output)
 	message := fmt.Sprintf("From: %s (Cron Daemon)\nTo: %s\nSubject: %s\nMIME-Version: 1.0\nContent-Type: %s\n"+
 		"Content-Transfer-Encoding: %s\nAuto-Submitted: auto-generated\n\n%s",

@@ -17,15 +17,18 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/plaintext"
 )
 
-// PAM imitates what cron gets from the Pluggable Authentication Modules. A static program cannot load
-// these modules, and su and runuser use other ones than cron. So the agent reads their files itself.
+// PAM imitates what cron gets from the Pluggable Authentication Modules, such as the variables of /etc/environment,
+// so that a command sees the same environment after its move from cron. A static program cannot load these modules.
+// Starting the command through su or runuser would not help, because they use other modules than cron. So the agent
+// reads the files of the modules itself.
 type PAM struct{ Etc string } // the folder /etc
 
 // Variables returns NAME=VALUE for the variables of /etc/environment and /etc/default/locale. A later
 // entry wins. After an error the list still has the variables of the files that could be read.
 //
-// cronie passes on the locale of its own process, which systemd takes from /etc/locale.conf. So on its hosts the
-// list also has the variables of that file, and begins with the agent's own locale in case the file is missing.
+// cronie, the cron of RHEL, passes on the locale of its own process, which systemd takes from /etc/locale.conf. So
+// on its hosts the list also has the variables of that file, and begins with the agent's own locale in case the
+// file is missing.
 func (p PAM) Variables() (env []string, failure error) {
 	files := []string{"environment", "default/locale"}
 	if p.hasCronie() {
@@ -100,7 +103,7 @@ func (p PAM) lines(name string) (lines []string, _ error) {
 	case bytes.ContainsRune(content, 0):
 		return nil, fmt.Errorf("%s: has NUL bytes, so it is no text; save it as UTF-8", path)
 	}
-	begun := "" // by lines that end with a backslash
+	begun := "" // the text so far of a line that is continued with a backslash
 	for _, line := range strings.FieldsFunc(string(content), func(r rune) bool { return r == '\n' || r == '\r' }) {
 		line, _, hasComment := strings.Cut(line, "#")
 		if part, goesOn := strings.CutSuffix(strings.TrimRight(line, " \t"), `\`); goesOn && !hasComment {

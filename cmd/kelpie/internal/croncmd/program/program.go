@@ -162,8 +162,9 @@ func await(ctx context.Context, cmd *exec.Cmd, grace time.Duration) error {
 	}
 }
 
-// stopGroup gives the whole group its time: a shell exits at once, while its child may still clean up.
-// The id of a group is not used again while the group has members.
+// stopGroup sends SIGTERM to a process group, and SIGKILL after grace. It waits for the whole group, because a
+// shell exits at once while its child may still clean up. The signals cannot hit a stranger, because the id of a
+// group is not used again while the group has members.
 func stopGroup(id int, grace time.Duration) {
 	_ = syscall.Kill(-id, syscall.SIGTERM) // all may be gone already
 	for end := time.Now().Add(grace); syscall.Kill(-id, 0) == nil; time.Sleep(20 * time.Millisecond) {

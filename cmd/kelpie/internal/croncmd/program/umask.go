@@ -22,7 +22,7 @@ import (
 // entry of the user deploy, whose primary group is also called deploy, gets 007: the module's option usergroups
 // gives such a group the rights of the owner.
 
-// umaskMu is held while the umask of this process differs from its own.
+// umaskMu is held while the umask of this process is changed for a moment.
 var umaskMu sync.Mutex
 
 // ownUmask returns the umask with which the agent was started.
@@ -138,7 +138,7 @@ func valueAfter(prefix string, words []string) string {
 	return ""
 }
 
-// parseUmask reads an octal number. If text is none, it returns former.
+// parseUmask reads an octal number. If text is no such number, it returns the argument "former".
 func parseUmask(text string, former int) int {
 	mask, err := strconv.ParseUint(strings.TrimSpace(text), 8, 16)
 	if err != nil {

@@ -1,11 +1,12 @@
 // Package statedir binds the state folder of "kelpie cron" to one agent and to one host.
 //
-// The schedules, the queue, the token and the pauses of a host all belong to its name. But cloud-init and DHCP change
-// host names at a reboot, and cron does not care. So the folder records the name, and the machine that had it:
+// The schedules, the queue, the token and the pauses of a host all belong to its name. But cloud-init and DHCP can
+// change a host's name at a reboot, which never mattered under cron. So the folder records the name, and the machine
+// that had it:
 //
 //   - db1 comes back as ip-10-0-0-7, on the same machine. The agent goes on as db1.
 //   - A copy of db1 boots as db2, on another machine. The agent becomes the new host db2.
-//   - The machine cannot be identified. The host is then in doubt until an operator calls Decide.
+//   - The machine cannot be identified. The host is then "in doubt" until an operator runs "kelpie cron host".
 package statedir
 
 import (
@@ -52,13 +53,13 @@ func (d Dir) Lock() (unlock func(), _ error) {
 
 // Host says under which name an agent works.
 type Host struct {
-	Name    string // in Kelpie: of the schedules and the queue
+	Name    string // the host's name in Kelpie, which its schedules and its queue carry
 	Present string // the name that the system has now
 	InDoubt bool   // the host was called Name, and may have been renamed or cloned
 }
 
-// NamesForOn returns the names to which the host answers in the option on. A host in doubt answers only to its present
-// name, because it may be a clone.
+// NamesForOn returns the host names that the option "on" of a crontab entry is matched against. A host in doubt has
+// only its present name, because it may be a clone.
 func (h Host) NamesForOn() []string {
 	if h.InDoubt {
 		return []string{h.Present}
@@ -75,12 +76,13 @@ type record struct {
 
 // machine has the ids that a rename leaves as they are. A field is empty if the system does not tell it.
 type machine struct {
-	ID       string `json:"id,omitempty"`       // a careful clone gets a new one
-	Hardware string `json:"hardware,omitempty"` // each virtual machine has its own
+	ID       string `json:"id,omitempty"`       // /etc/machine-id; a carefully made clone gets a new one
+	Hardware string `json:"hardware,omitempty"` // the product UUID; each virtual machine has its own
 	Folder   string `json:"folder,omitempty"`   // the inode of the state folder, which a copy does not keep
 }
 
-// containerMarks exist in a container, which sees the hardware of its host just as its clones do.
+// containerMarks are files that exist in a container. The hardware does not identify a container, because its
+// clones on the same host see the same hardware.
 var containerMarks = []string{"/run/systemd/container", "/.dockerenv", "/run/.containerenv"}
 
 func (d Dir) machine() (m machine) {
@@ -136,7 +138,8 @@ func (d Dir) DecidedAt() time.Time {
 	return info.ModTime()
 }
 
-// Decide records that the system with the name present is the host name in Kelpie. That ends a doubt.
+// Decide records that the system that is now called "present" has the given name in Kelpie. The host is then no
+// longer in doubt.
 func (d Dir) Decide(name, present string) error {
 	text, _ := json.Marshal(record{name, present, d.machine()}) // plain fields: cannot fail
 	return atomicfile.Write(filepath.Join(d.Path, hostFile), append(text, '\n'), 0o600)
