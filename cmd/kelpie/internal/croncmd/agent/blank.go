@@ -32,7 +32,7 @@ func (l *lines) own() []table.Line {
 func (s *syncer) blankFaults(from *lines) (faults []string, _ error) {
 	blank := from.blankFiles()
 	hasHadEntries := s.state.lists
-	// an agent with --name has no state file, so a dry run shows which schedules its files lack
+	// An agent with --name has no state file, so a dry run shows which schedules its files lack.
 	if s.IsShared && blank != nil {
 		answer, err := s.put(s.hostApp(), syncRequest{Revision: revisionAt(from.changed.Own), Schedules: schedulesOf(from.own()), Force: true, DryRun: true})
 		if err != nil {

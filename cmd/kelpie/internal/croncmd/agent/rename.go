@@ -25,7 +25,7 @@ func (a *Agent) noteName() {
 		if name.Name != name.Present {
 			a.Log.Info().Msgf("this host is now called %s, and keeps the name %s in Kelpie; to change that: kelpie cron host %[1]s", name.Present, name.Name)
 		}
-		// if the folder cannot be written, saving the state file fails too, and reports that
+		// If the folder cannot be written, saving the state file fails too, and reports that.
 		_ = a.Folder.Decide(name.Name, name.Present)
 	}
 	a.decidedAt = a.Folder.DecidedAt()

@@ -102,7 +102,7 @@ func (f finder) inFolder(folder string) (all []File) {
 var (
 	notInCronD = regexp.MustCompile(`[^A-Za-z0-9_-]`)
 	leftover   = regexp.MustCompile(`^[.#]|^tmp\.|~$|\.(bak|old|orig|save|swp|tmp|disabled|off|[\d-]{6,}|dpkg-\w+|rpm\w+)$`)
-	// these endings count only in cron.d; elsewhere such a file runs
+	// notInUse matches endings that count only in cron.d. Elsewhere such a file runs.
 	notInUse = regexp.MustCompile(`\.(backup|dist|example|sample|cfsaved|ucf-\w+)$`)
 )
 

@@ -42,7 +42,7 @@ func (p *Program) Mail(ctx context.Context, host, output string) error {
 	if from != "" {
 		args = append(args, "-f"+from)
 	}
-	// cron's form, which mail filters rely on
+	// The subject has cron's form, because mail filters rely on that.
 	subject := fmt.Sprintf("Cron <%s@%s> %.200s", cmp.Or(p.line.User, OwnName()), host, p.line.Command)
 	contentType, encoding, body := p.encode(output)
 	message := fmt.Sprintf("From: %s (Cron Daemon)\nTo: %s\nSubject: %s\nMIME-Version: 1.0\nContent-Type: %s\n"+
