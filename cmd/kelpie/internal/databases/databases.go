@@ -73,9 +73,12 @@ func Open(address string) (d *Database, err error) {
 // is missing.
 func IsRefused(err error) bool {
 	if e, ok := errors.AsType[*pgconn.PgError](err); ok {
+		// The SQLSTATE class 28 is a refused login, and 42501 is a missing right.
 		return strings.HasPrefix(e.Code, "28") || e.Code == "42501"
 	}
 	e, ok := errors.AsType[*mysql.MySQLError](err)
+	// MySQL's numbers mean that it denies access: to the database (1044), to the user (1045, 1698), to the host
+	// (1130), to a table (1142) or to a column (1143).
 	return ok && slices.Contains([]uint16{1044, 1045, 1130, 1142, 1143, 1698}, e.Number)
 }
 

@@ -2,9 +2,9 @@
 // before they cost jobs. Examples are a Redis that keeps nothing on disk, a closed gossip port, and a certificate
 // that is about to expire.
 //
-// The doctor reads the same settings as a node, connects to Redis, and then runs all checks concurrently, each with
-// a time limit. A check returns findings: lines that say "ok", "warning" or "error", with advice. Functions named
-// check... gather the facts, and functions named judge... turn facts into findings.
+// The doctor reads the same settings as a node, connects to Redis, and then runs the other checks concurrently,
+// each with a time limit. A check returns findings: lines that say "ok", "warning" or "error", with advice.
+// Functions named check... gather the facts, and functions named judge... turn facts into findings.
 package doctor
 
 import (
@@ -221,7 +221,7 @@ func (c doctorCheck) run(ctx context.Context) []finding {
 	}
 }
 
-// of sets the name of the check on each finding that has no name yet.
+// The function "of" sets the name of the check on each finding that has no name yet.
 func of(check string, found ...finding) []finding {
 	for i := range found {
 		found[i].Check = cmp.Or(found[i].Check, check)

@@ -204,8 +204,8 @@ func (d *doctor) checkFiles(context.Context) []finding {
 	return []finding{judgeFiles(most, max(cmp.Or(d.Config.Workers, 10), 0), len(d.Config.Queues), from)}
 }
 
-// judgeFiles warns if the limit most is too low for the worst case, in which every slot of the node runs a child
-// process.
+// judgeFiles warns if the limit of open files (the argument "most") is too low for the worst case, in which every
+// slot of the node runs a child process.
 func judgeFiles(most uint64, workers, queues int, from string) finding {
 	need := uint64(child.FilesNeeded(workers, queues))
 	if most < need {

@@ -17,9 +17,9 @@ import (
 )
 
 // On a Redis Cluster, each master has its own settings, memory and clock, and one badly configured master is enough
-// to lose jobs. So "kelpie doctor" runs the checks for a single Redis (see redis.go) on every master. It also
-// checks what only a cluster can get wrong: hash slots without a master, clocks that disagree, and one master that
-// carries most of the load.
+// to lose jobs. So "kelpie doctor" checks persistence, memory, replication, connections and latency on every
+// master, with the code for a single Redis in redis.go. It also checks what only a cluster can get wrong: hash
+// slots without a master, clocks that disagree, and one master that carries most of the load.
 
 // masterReport is what the checks have found on one master of a Redis Cluster.
 type masterReport struct {

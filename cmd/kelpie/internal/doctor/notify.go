@@ -12,13 +12,19 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 )
 
+// With the setting notify, Kelpie sends a notification when a problem appears. If that is set up wrongly, the
+// operator only hears nothing. So "kelpie doctor" checks that nodes deliver the notifications, and that an outage
+// of Redis or of all nodes would be reported too.
+//
+// The setting names either a URL, which gets a POST, or a kind, which gets each notification as a job.
+
 func (d *doctor) checkNotify(context.Context) []finding {
 	target := notifier.Target(d.Config.Notify)
 	return slices.Concat(judgeNotify(d.nodes, target != ""), judgeOutageAlert(target, d.Config.NotifyAlive != ""), d.checkKeeperURL(target))
 }
 
-// judgeNotify looks for the nodes that deliver notifications. wanted says that this machine has
-// the setting.
+// judgeNotify looks for the nodes that deliver notifications. The argument "wanted" says that this machine has the
+// setting notify.
 func judgeNotify(nodes []nodestore.NodeInfo, wanted bool) []finding {
 	var names []string
 	for _, n := range nodes {
@@ -41,7 +47,8 @@ func judgeNotify(nodes []nodestore.NodeInfo, wanted bool) []finding {
 	return []finding{bad(cli.ExitFailed, advice, "nobody can send them: no node serves the queue %s", notifier.Queue)}
 }
 
-// judgeOutageAlert says that a kind cannot report an outage. That is harmless if an outside monitor reports it.
+// judgeOutageAlert warns if notify names a kind, because its jobs cannot run while Redis or all nodes are down.
+// That is harmless if an outside monitor reports the outage.
 func judgeOutageAlert(target notifier.Target, hasMonitor bool) []finding {
 	const found = "notify names a kind, whose jobs need Redis and a node, so no alert is sent while Redis or all nodes are down"
 	switch {
@@ -53,7 +60,9 @@ func judgeOutageAlert(target notifier.Target, hasMonitor bool) []finding {
 	return []finding{warn("give notify a URL, or set notify_alive to the URL of an outside monitor", "%s", found)}
 }
 
-// checkKeeperURL compares the keeper's copy of the URL with the setting. It applies only to root on one of three machines.
+// checkKeeperURL compares the setting notify with the copy of its URL that the keeper uses to report that no node
+// runs. The keeper is the program that watches a machine of "kelpie machines". The check is skipped unless this
+// user may read that machine's password for Redis, as root may, and --unit names the main node.
 func (d *doctor) checkKeeperURL(target notifier.Target) []finding {
 	path := d.root + machine.NotifyFile
 	if _, err := os.ReadFile(filepath.Join(filepath.Dir(path), "admin.password")); err != nil || d.unit != "kelpie" {

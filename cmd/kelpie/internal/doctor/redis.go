@@ -169,12 +169,13 @@ func (d *doctor) checkMemory(ctx context.Context) []finding {
 	return judgeMemory(d.server, d.info, full, d.Config.AllowEviction || d.Config.AllowJobLoss)
 }
 
-// judgeMemory says how full Redis is, and what happens when it is full. full says that Redis refuses writes for
-// lack of memory, and allowed says that the operator has accepted the eviction of jobs.
+// judgeMemory says how full Redis is, and what happens when it is full. The argument "full" says that Redis refuses
+// writes for lack of memory, and "allowed" says that the operator has accepted the eviction of jobs.
 func judgeMemory(s store.Server, info map[string]string, full, allowed bool) (all []finding) {
 	if s.Embedded() {
 		return nil
 	}
+	// The keeper of a machine sets this maxmemory to make Redis refuse new jobs while disks are nearly full.
 	if s.MaxBytes == health.Brake {
 		return []finding{bad(cli.ExitFailed, overview.AdviceBrake, overview.Braking)}
 	}
@@ -303,8 +304,9 @@ func judgeConnections(info map[string]string, needed int64) []finding {
 	return []finding{fine("%s of %s are in use", cli.FormatCount(used), cli.FormatCount(most))}
 }
 
-// The doctor measures up to trips round trips, and stops early after measureFor. Otherwise a Redis in another region,
-// with 100 ms for a round trip, would use up checkTimeout, and the check would fail instead of reporting the latency.
+// The doctor measures up to 50 round trips, and stops early after a second. Otherwise a Redis in another region,
+// with 100 ms for a round trip, would use up checkTimeout, and the check would fail instead of reporting the
+// latency.
 const (
 	trips      = 50
 	measureFor = time.Second
@@ -373,7 +375,7 @@ func (d *doctor) checkRedisHost(context.Context) (all []finding) {
 	if fork := time.Duration(infoNumber(d.info["latest_fork_usec"])) * time.Microsecond; fork >= 500*time.Millisecond {
 		all = append(all, warn("turn transparent huge pages off on its host, or divide the data", "the last fork of Redis took %s, and it did not answer meanwhile", brief(fork)))
 	}
-	// In an installation of "kelpie machines", the keepers check all three machines.
+	// In an installation of "kelpie machines", the keeper that watches each machine checks the kernel's setting.
 	if !d.redisIsHere() || sentinel.HandleOf(d.RDB).Confirms() && health.ReadFile() != nil {
 		return all
 	}

@@ -157,7 +157,7 @@ later. Its dead jobs are removed at once, and the jobs behind them are cancelled
 	})
 }
 
-// act applies do to the flow. If the flow's state does not allow that, act adds hint to the error.
+// act applies the function "do" to the flow. If the flow's state does not allow that, act adds hint to the error.
 func (c call) act(do func(admin.Operator, context.Context, *flows.Flow) error, hint string) error {
 	err := do(connect.Operator(c.cmd, c.client), c.ctx, c.flow)
 	if errors.Is(err, queue.ErrWrongState) {

@@ -15,10 +15,12 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// An action by ids works in steps. A step is some jobs of one queue, which share their calls to Redis. The
-// results are printed after the steps, so that they have the order of the ids.
+// An operator may give thousands of ids to an action such as cancel or retry, and separate calls to Redis for each
+// job would be slow. So the jobs are changed in steps. A step here is up to 100 jobs of one queue that share their
+// calls, and has nothing to do with the steps of a flow. The results are printed after the steps have run, so that
+// they appear in the order of the ids.
 
-// stepSize is the most jobs of one step.
+// stepSize is the largest number of jobs in one step.
 const stepSize = 100
 
 // namedJob is a job whose id the operator has given.
@@ -28,7 +30,8 @@ type namedJob struct {
 	result *bulkstore.Changed // nil until the job's step has run
 }
 
-// change does the action to some jobs, and says what has become of each. An error ends the whole run.
+// change applies the action to some jobs, and prints what has become of each. If it returns an error, the whole run
+// ends.
 func (n *actionByID) change(ctx context.Context, jobs []*namedJob) (stop error) {
 	for _, step := range stepsOf(jobs, n.action.Over > 0) {
 		if ctx.Err() != nil {
@@ -56,9 +59,9 @@ func (n *actionByID) change(ctx context.Context, jobs []*namedJob) (stop error) 
 	return stop
 }
 
-// stepsOf sorts jobs into steps, and keeps their order within each queue. If an id is given twice, it gets into
-// two steps, so that the second action sees what the first has done. keepsOrder also keeps the order between the
-// queues, which an action needs that gives each job a later due time than the job before it.
+// stepsOf sorts jobs into steps, and keeps their order within each queue. If an id is given twice, it gets into two
+// steps, so that the second action sees what the first has done. keepsOrder also keeps the order between the
+// queues. An action with --over needs that, because it gives each job a later due time than the job before it.
 func stepsOf(jobs []*namedJob, keepsOrder bool) (steps [][]*namedJob) {
 	lastStep := map[string]int{} // by queue
 	for _, job := range jobs {
@@ -107,7 +110,8 @@ func (n *actionByID) warnOfEachCrash(ctx context.Context, q string, ids []string
 	if n.action.Name != store.ActionRetry {
 		return
 	}
-	jobs, _ := store.Of(n.client).Peek(ctx, q, cli.Map(ids, func(id string) any { return id }), 0) // the retry meets an error too
+	// an error is left for the retry to report
+	jobs, _ := store.Of(n.client).Peek(ctx, q, cli.Map(ids, func(id string) any { return id }), 0)
 	for i, job := range jobs {
 		if failures := jobdata.ParseHistory(job.History).Failures(); len(failures) > 0 && failures[0].Reason == queue.ReasonStalled {
 			n.warnOfCrashes(ctx, q, queue.Filter{IDs: ids[i : i+1]})
@@ -115,7 +119,7 @@ func (n *actionByID) warnOfEachCrash(ctx context.Context, q string, ids []string
 	}
 }
 
-// lookAt returns the results of a dry run. They end with the first error that ends the whole run.
+// lookAt returns the results of a dry run. It stops after the first error that ends the whole run.
 func (n *actionByID) lookAt(ctx context.Context, q string, ids []string) (results []bulkstore.Changed) {
 	for _, id := range ids {
 		r, err := findJob(ctx, n.client, q, id)
@@ -141,7 +145,7 @@ func (n *actionByID) explainRefusals(ctx context.Context, ids []string, results 
 			err = n.checkState(r)
 		}
 		results[i].Err = cmp.Or(err, result.Err)
-		if endsRun(err) { // each further read would wait as long
+		if endsRun(err) { // Redis has failed, and each further read would wait as long for its error
 			return
 		}
 	}

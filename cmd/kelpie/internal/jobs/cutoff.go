@@ -11,15 +11,16 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// warnOfCutOffHost follows a command that should keep a crontab's line from starting. A host that
-// reaches no node does not learn of the command, and starts its lines by its own clock. The nodes
-// notice that only after a minute, so a host that seems well gets a note too.
+// warnOfCutOffHost warns that a crontab entry may still start, although the operator has just paused or removed its
+// schedule or cancelled its job. The agent ("kelpie cron") of a host that reaches no node does not learn of such a
+// command, and starts its entries by its own clock. The nodes notice a missing agent only after a minute, so a host
+// that still seems connected gets a milder note. Queues that belong to no host's agent are ignored.
 func warnOfCutOffHost(ctx context.Context, w io.Writer, c *queue.Client, queues ...string) {
 	queues = slices.DeleteFunc(queues, func(name string) bool { return cronqueue.Host(name) == "" })
 	if len(queues) == 0 {
 		return
 	}
-	nodes, _ := nodestore.Of(c).Nodes(ctx) // without them the warning is right too
+	nodes, _ := nodestore.Of(c).Nodes(ctx) // after an error, each host counts as cut off and gets the warning
 	var reached []string
 	for _, name := range queues {
 		if slices.ContainsFunc(nodes, func(n nodestore.NodeInfo) bool { return len(n.Pulled[name]) > 0 }) {

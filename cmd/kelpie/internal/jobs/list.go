@@ -40,7 +40,7 @@ type listFlags struct {
 	json   bool
 	empty  string // message for an empty list
 
-	withUnkept bool // whole states are listed, so include jobs of which only the id is kept (see view.HasOnlyID)
+	withUnkept bool // the list has --state and no filter, so it includes ended jobs of which only the id is kept
 }
 
 func (l *listFlags) flags(cmd *cobra.Command) {

@@ -20,8 +20,8 @@ import (
 
 // This file formats jobs for the terminal: as a table row for "kelpie jobs list", and with one field on each line
 // for "kelpie jobs show". Payloads, errors and logs come from applications, so they can be huge or contain control
-// characters. Most are therefore shortened and made printable. The exception to the shortening is the newest error,
-// which "show" prints in full, because an operator needs its stack trace.
+// characters. They are therefore made printable, and payloads and errors are shortened. But "show" prints the
+// newest error in full, because an operator needs its stack trace.
 
 func jobJSON(r queue.Record, why stuck.Answer) (json.RawMessage, error) {
 	return stuck.JobView(r, why).JSON(cli.EncodeJSON)

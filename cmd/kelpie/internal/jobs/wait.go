@@ -84,8 +84,8 @@ type waited struct {
 	err  error  // the wait itself failed
 }
 
-// waitFor waits until a job has ended, or until the context limit ends at --timeout. If name is empty, it looks for
-// the job in all queues.
+// waitFor waits until a job has ended, or until the context "limit" ends at --timeout. name is the job's queue. If
+// it is empty, waitFor looks for the job in all queues.
 func waitFor(ctx, limit context.Context, c *queue.Client, name, id string) waited {
 	r, err := findJob(ctx, c, name, id)
 	w := waited{ID: id, Queue: cmp.Or(r.Queue, name)}

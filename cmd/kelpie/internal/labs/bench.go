@@ -57,7 +57,8 @@ const benchExample = `  kelpie bench                                       # all
   kelpie bench --json > bench.json
   kelpie bench --html bench.html`
 
-// benchSize describes a numeric flag: its name, its allowed range, the option that it sets, and its help text.
+// benchSize describes a numeric flag: its name, its allowed range, the option that it sets, and its help text. The
+// rows of benchSizes list these in the same order.
 type benchSize struct {
 	name        string
 	least, most int64

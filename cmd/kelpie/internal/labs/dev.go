@@ -1,5 +1,5 @@
 // Package labs contains the commands with which users try, measure and test Kelpie: "kelpie dev", "kelpie bench"
-// and "kelpie chaos". Each of them can start its own Redis, so it needs no installation.
+// and "kelpie chaos". Each of them can start its own Redis, so it needs no running cluster.
 package labs
 
 import (
@@ -71,7 +71,7 @@ const devExample = `  kelpie dev
 const (
 	defaultPrefix = "kelpie"
 	devRetention  = time.Hour
-	devHTTP       = "127.0.0.1:9746" // unless this port is in use
+	devHTTP       = "127.0.0.1:9746" // the default address; if this port is in use, a free one is taken
 )
 
 type devFlags struct {
@@ -266,8 +266,8 @@ var (
 )
 
 // watchStore returns a context that tells why the node must stop at once. Its cause is errStoreEnded if Redis ends,
-// and errInputClosed if eof is closed. In both cases aborted is closed as well. A second Ctrl-C, which closes
-// signal, closes only aborted. The watch ends when done is closed.
+// and errInputClosed if "eof" is closed. In both cases the channel "aborted" is closed as well. A second Ctrl-C,
+// which closes "signal", closes only "aborted". The watch ends when "done" is closed.
 func watchStore(parent context.Context, s *devredis.Store, signal, eof, done <-chan struct{}) (ctx context.Context, aborted <-chan struct{}) {
 	ctx, cancel := context.WithCancelCause(parent)
 	abort := make(chan struct{})

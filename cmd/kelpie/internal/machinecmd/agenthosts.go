@@ -14,11 +14,13 @@ import (
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 )
 
-// Agents for crontabs also run on hosts that "kelpie machines" does not manage. The schedules are the
-// only list of these hosts, and this file tells the operator what they need.
+// The agent ("kelpie cron") runs a host's crontab entries, which the code calls lines. Agents can also run on hosts
+// that "kelpie machines" does not manage. After a restore their tokens may be unknown, and after a rotation of the
+// secrets they do not trust the new certificates. The functions here find the hosts with agents from the schedules
+// in Redis, and tell the operator what to do on each.
 
-// linesByHost returns the names of the lines of each host. A failure is only a warning, because the
-// command that asks has done its work.
+// linesByHost returns the names of the crontab entries of each host. A failure is only a warning, because the list
+// serves only for advice to the operator.
 func (o *operation) linesByHost() map[string][]string {
 	var text bytes.Buffer
 	var schedules []struct{ Queue, Kind string }
@@ -38,7 +40,8 @@ func (o *operation) linesByHost() map[string][]string {
 	return lines
 }
 
-// restoredAgents returns the text that follows a restore, and the lines of each host.
+// restoredAgents returns the advice about agents that is printed after a restore, and the crontab entries of each
+// host.
 func (o *operation) restoredAgents() (text string, lines map[string][]string) {
 	lines = o.linesByHost()
 	if len(lines) == 0 {

@@ -19,8 +19,9 @@ import (
 
 // When an operator runs "kelpie machines" on their own computer, the program cannot compute the status itself: that
 // takes the passwords of Redis, which are on the machines. So it runs the same command on one of the machines by
-// SSH, and prints the output. It then reads the facts of all hosts, to warn of things that the status does not
-// show, such as an interrupted command or a token that only some hosts accept.
+// SSH, and prints the output. Without --json, it then reads the facts of all hosts (what is installed and noted
+// there), to warn of things that the status does not show, such as an interrupted command or a token that only some
+// hosts accept.
 
 // showBySSH prints the status from the first of the three machines that returns it, and then the warnings about the
 // hosts.

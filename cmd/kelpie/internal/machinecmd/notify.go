@@ -16,7 +16,12 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
 
-// newShareNotify returns the step of "kelpie machines apply" that lets a keeper report that no node runs.
+// Normally the nodes send notifications, so nobody would report that no node runs. The keeper, which watches each
+// of the three machines, reports that instead, but it may not read the node's settings. So "kelpie machines apply"
+// copies the URL of the setting notify into a file for the keeper, with the hidden command that is defined here.
+
+// newShareNotify returns the hidden command that writes the keeper's copy of the URL. If notify names no URL, the
+// command removes the copy.
 func newShareNotify() *cobra.Command {
 	return &cobra.Command{
 		Use: "share-notify", Short: "Give the keeper of this machine the URL of the setting notify", Hidden: true, Args: cobra.NoArgs,
@@ -52,7 +57,8 @@ func hasNotify() bool {
 	return target != ""
 }
 
-// nodeAnswers is true for any answer, because even a node that takes no jobs can send a notification.
+// nodeAnswers tells the keeper whether a node runs at an address. Any HTTP answer counts, because even a node that
+// takes no jobs can send a notification.
 func nodeAnswers(ctx context.Context, address string) bool {
 	answer, err := connect.GetHealth(ctx, address, "/livez", false)
 	if err == nil {

@@ -16,7 +16,7 @@ import (
 
 // An operator who asks for support needs to send the status, settings, versions and logs of all hosts. "kelpie
 // machines --report FILE" collects them into one archive. Package report removes secrets and payloads from each
-// file before it goes into the archive.
+// collected file before it goes into the archive.
 
 // writeReport writes the archive. A host that does not answer gets only a file missing.txt with the error, because
 // a report is often needed just when a host is down. It fails if no host answers.

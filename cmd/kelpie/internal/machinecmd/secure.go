@@ -22,8 +22,8 @@ func fresh() plan.Fresh {
 	return plan.Fresh{ID: rand.Text()[:8], Admin: secrets.NewPassword(), Peer: secrets.NewPassword()}
 }
 
-// change carries out a plan whose last result is the variables for applications. done is the text that is printed
-// before them.
+// change carries out a plan whose last result is the variables for applications. The argument "done" is the text
+// that is printed before them.
 func (o *operation) change(p plan.Plan, planErr error, done string) (string, any, error) {
 	text, results, err := o.carryOut(p, planErr)
 	if err != nil || o.DryRun {

@@ -1,10 +1,12 @@
 // Package machinecmd implements "kelpie machines", with which an operator installs and runs Kelpie on three
-// machines, of which any one may fail. The subcommands run on the operator's computer, and reach the hosts by SSH.
-// Package plan decides their steps, and package hosts carries them out.
+// machines, of which any one may fail. The visible subcommands run on the operator's computer, and reach the hosts
+// by SSH. Package plan decides their steps, and package hosts carries them out.
 //
 // This file has the command itself, which prints the status of the three machines, and says whether one of them may
-// fail now. That needs two things. The reserve must be whole, which means that both replicas and all Sentinels are
-// ready for a failover. And nodes must be working on at least two hosts.
+// fail now. For that, the reserve must be whole, which means that both replicas and all Sentinels are ready for a
+// failover. Nodes must be working on at least two hosts, not counting those inside the operator's own programs. No
+// machine's node may have failed or keep crashing. If the setting notify is on, some node must also deliver the
+// notifications.
 package machinecmd
 
 import (

@@ -30,8 +30,8 @@ func (p *preview) inForce() []nodestore.NodeInfo {
 
 func (p *preview) isSelf(n nodestore.NodeInfo) bool { return n.Name == p.self.Name }
 
-// bringsIn returns the warning that what, which the node by declares, would come into force. old describes what it
-// would replace, or is "".
+// bringsIn returns the warning that a schedule or limit would come into force. The argument "what" describes it,
+// "by" is the node that declares it, and "old" describes what it would replace, or is "".
 func (p *preview) bringsIn(what, old string, by nodestore.NodeInfo) string {
 	text := p.subject + " would bring into force " + what
 	if old != "" {
@@ -44,8 +44,8 @@ func (p *preview) bringsIn(what, old string, by nodestore.NodeInfo) string {
 }
 
 // comingSchedules returns a warning for each schedule that would be new, and for each stored schedule that another
-// node's version would replace. replaced contains the names of the latter. own lists the schedules of the checked
-// file.
+// node's version would replace. The result "replaced" contains the names of the latter. The argument "own" lists
+// the schedules of the checked file.
 func (p *preview) comingSchedules(stored map[string]schedulestore.ScheduleRecord, own []schedulestore.ScheduleDefinition, sets *scheduler.Checker) (warnings []string, replaced map[string]bool) {
 	seen, replaced := map[string]bool{}, map[string]bool{}
 	for _, n := range p.inForce() {

@@ -20,10 +20,12 @@ const (
 	defaultGCPercent = 100
 	relaxedGCPercent = 400
 
-	// smallHeap bounds the memory that the relaxed setting adds: three times this size.
+	// smallHeap is the largest live heap that gets the relaxed setting. That setting adds three times the live
+	// heap, so it costs at most 30 MiB.
 	smallHeap = 10 << 20
 
-	// busyRate is the allocations in a second that about 1,000 enqueues over HTTP cause.
+	// busyRate is the number of allocations a second from which a node counts as busy. About 1,000 enqueues over
+	// HTTP cause that many.
 	busyRate = 100_000
 )
 
@@ -40,7 +42,7 @@ func readHeap() heapReading {
 	return heapReading{time.Now(), s[0].Value.Uint64() + s[1].Value.Uint64() + s[2].Value.Uint64(), s[3].Value.Uint64()}
 }
 
-// collector adjusts the setting after each collection.
+// collector adjusts GOGC after each garbage collection.
 type collector struct {
 	mu        sync.Mutex
 	since     heapReading // the start of the time in which allocations are being counted

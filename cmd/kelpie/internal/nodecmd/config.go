@@ -20,7 +20,7 @@ import (
 
 // An operator wants to know that a configuration works before restarting a node with it. "kelpie config check"
 // lists the faults, and "kelpie config print" shows each setting with its source. Both build a node with the same
-// code as "kelpie node", but do not start it, so they cannot disagree with a real start.
+// code as "kelpie node", but do not start it, so they read the settings as a real start would.
 //
 // "kelpie config example" prints a commented configuration file. Its comments are generated from the help texts of
 // the flags, so each setting is explained in only one place.

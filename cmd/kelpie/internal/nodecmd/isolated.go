@@ -18,7 +18,7 @@ import (
 type Isolated struct {
 	Text     []byte // the file without the ignored settings, and without its programs
 	Prefix   string
-	Table    string              // of the outbox
+	Table    string              // the name of the outbox table
 	Programs map[string][]string // the program of a kind with its arguments
 	Ignored  []string            // the keys of the settings that were removed because they name the real cluster
 }

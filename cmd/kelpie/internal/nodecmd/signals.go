@@ -33,7 +33,7 @@ import (
 //   - SIGUSR1 and SIGUSR2 are only logged. Their default action would end the process.
 //   - SIGQUIT keeps Go's default: it prints all stacks and exits with 2. The jobs are recovered as after a kill.
 //
-// Until the node has read its settings, all signals have their default action. That is safe, because the node has
+// Until the node has read its settings, these signals have their default action. That is safe, because the node has
 // no jobs yet.
 
 // AbortSignal tells the node to stop waiting for its running jobs. The second SIGINT or SIGTERM closes its channel.
@@ -136,16 +136,16 @@ func (s *drainSignal) dropSame(ctx context.Context) {
 // force, so that it can log what has changed, and what needs a restart.
 type reloader struct {
 	root *cobra.Command
-	args []string // of the command
-	path string   // of the file
+	args []string // the arguments of "kelpie node"
+	path string   // the path of the configuration file
 	node *node.Node
 	log  zerolog.Logger
 
-	programs *programs // in force
+	programs *programs // the programs that are in force
 	later    *laterHandlers
-	keyFile  string            // of the gossip, "" for none
-	now      node.Settings     // in force
-	values   map[string]string // of all settings in force
+	keyFile  string            // the file with the gossip keys, or ""
+	now      node.Settings     // the reloadable settings that are in force
+	values   map[string]string // the value in force of each setting, by the name of its flag
 
 	servesPulls bool // the node can serve pull workers, so it accepts a breaker setting for any kind
 	hasContent  bool // the file in force is not empty, so a reload of an empty file is refused

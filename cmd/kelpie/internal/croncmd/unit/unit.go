@@ -52,7 +52,7 @@ func (v Variables) Digest() string {
 // Status is what a running agent reports about itself.
 type Status struct {
 	Variables string   `json:"variables"`       // the Digest of the variables of the last successful poll
-	Error     string   `json:"error,omitempty"` // of the last poll
+	Error     string   `json:"error,omitempty"` // why the last poll failed, or ""
 	Runs      []string `json:"runs,omitempty"`  // the names of the crontab entries that are running
 }
 
@@ -72,8 +72,8 @@ func (s Status) Write(path string) error {
 // Facts are what "kelpie machines" learns of the agent on a host.
 type Facts struct {
 	Host      string   `json:"host"`     // the host's name for the agent; "" if the program there has no agent
-	IsSetUp   bool     `json:"set_up"`   // by "kelpie machines apply --cron"
-	TokenHash string   `json:"token"`    // or ""
-	Crontabs  []string `json:"crontabs"` // paths
+	IsSetUp   bool     `json:"set_up"`   // "kelpie machines apply --cron" has set the agent up
+	TokenHash string   `json:"token"`    // the hash of the agent's token, or ""
+	Crontabs  []string `json:"crontabs"` // the paths of the agent's crontabs
 	Runs      []string `json:"runs"`
 }

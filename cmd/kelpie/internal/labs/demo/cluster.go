@@ -146,7 +146,7 @@ type clusterState struct {
 	queue queue.QueueInfo
 }
 
-// sweeper returns the node that holds the lock.
+// sweeper returns the node that holds the sweeper's lock.
 func (l clusterState) sweeper() (nodestore.NodeInfo, bool) {
 	i := slices.IndexFunc(l.nodes, func(n nodestore.NodeInfo) bool { return n.Sweeper })
 	if i < 0 {

@@ -15,9 +15,10 @@
 //
 // # The verdict
 //
-// The verdict trusts no counter of a node. It uses only what Enqueue returned and what the receiver recorded: the
+// The verdict trusts no counter of a node. It compares what Enqueue returned with what the receiver recorded: the
 // Webhook-Id, the time of arrival, the SHA-256 of the body, and whether the caller was still there for the answer.
-// Its figures are:
+// From Redis it takes the due times, the dead jobs, the jobs of the killed nodes, and when a new sweeper had taken
+// over. Its figures are:
 //
 //   - lost: Redis accepted the webhook, but the receiver neither answered it with 2xx nor refused it for good.
 //   - dead: the receiver refused the webhook for good. The number must be as planned, and Redis must list the same

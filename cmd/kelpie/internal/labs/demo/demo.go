@@ -33,7 +33,7 @@ var (
 	replacements = []string{"glen", "nell"}
 )
 
-// demo is one run. Its fields are set before anything starts.
+// demo is the state of one run.
 type demo struct {
 	program  string // the path of the kelpie binary
 	messages []message

@@ -90,7 +90,7 @@ type verdict struct {
 // outcome is what became of one webhook.
 type outcome struct {
 	accepted
-	first   time.Time // of the first arrival; zero if there was none
+	first   time.Time // the time of the first arrival; zero if there was none
 	taken   bool
 	refused bool
 }
@@ -156,8 +156,8 @@ func (v *verdict) assign(e evidence) (map[string]*outcome, []ledger.Run) {
 	return outcomes, runs
 }
 
-// lateness returns how late the delayed webhooks first arrived. The result alone covers the webhooks that became
-// due while a killed sweeper had no successor, and served covers all others.
+// lateness returns how late the delayed webhooks first arrived. The result "alone" covers the webhooks that became
+// due after the sweeper was killed and before its successor had caught up, and "served" covers all others.
 func lateness(outcomes map[string]*outcome, kills []kill) (served, alone spread) {
 	var late, lateAlone []time.Duration
 	for _, f := range outcomes {

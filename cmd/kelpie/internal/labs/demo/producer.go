@@ -60,8 +60,7 @@ func newProducer(jobs *queue.Client, r *receiver, messages []message) *producer 
 	}
 }
 
-// run enqueues until ctx ends, or until enough is closed and every message was
-// enqueued.
+// run enqueues until ctx ends, or until the channel "enough" is closed and every message was enqueued.
 func (f *producer) run(ctx context.Context, enough <-chan struct{}) error {
 	begun := time.Now()
 	treatments := treatmentsAt(float64(time.Second) / float64(f.every))
@@ -203,7 +202,7 @@ func treatmentsAt(perSecond float64) treatments {
 	return treatments{slow: 0.28 * few, fails: 0.08 * few, busy: 0.06 * few, failsTwice: 0.02 * few, refuses: 0.04 * few}
 }
 
-// A slow answer takes between slow and slowest. Other answers take up to moment.
+// A slow answer takes between 1 and 3 seconds. Other answers take up to 15 ms.
 const (
 	slowest = 3 * time.Second
 	slow    = time.Second

@@ -16,7 +16,7 @@ import (
 // each webhook as the producer has planned: at once, slowly, or with an error. It also records every request. That
 // record is the demo's proof of delivery, because it does not depend on what the nodes report.
 
-// tally counts what the receiver did. Each webhook counts once in done.
+// tally counts what the receiver did. In the field "done", a webhook counts once, however often it arrives.
 type tally struct {
 	arrivals int
 	taken    int // webhooks that were answered with 2xx

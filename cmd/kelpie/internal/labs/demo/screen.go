@@ -19,7 +19,7 @@ import (
 type snapshot struct {
 	elapsed  time.Duration
 	store    string
-	address  string // of the dashboard
+	address  string // the HOST:PORT of the dashboard
 	state    clusterState
 	changes  int
 	gone     []string // names of killed nodes

@@ -24,8 +24,8 @@ import (
 )
 
 const (
-	pauseLimit    = 30 * time.Second // the longest pause that passes: three elections of a master
-	recoveryLimit = 45 * time.Second // that plus a node's lease; a frozen machine comes back after 60 s
+	pauseLimit    = 30 * time.Second // the longest pause of work that passes: time for three elections of a master
+	recoveryLimit = 45 * time.Second // pauseLimit plus a node's lease; a frozen machine comes back after 60 s
 	shortPause    = 10 * time.Second // during a pause up to this long, healthy nodes keep their jobs
 	startWithin   = 30 * time.Second
 )
@@ -55,7 +55,7 @@ func NewToken() (secret, line string) {
 	return access.NewToken(access.Caller{Name: name, Roles: []access.Role{access.Enqueue, access.Work}, Queues: []string{name}})
 }
 
-// drill is the state of Run. Its maps are keyed by host name. Closing enough ends the enqueues.
+// drill is the state of Run. Its maps are keyed by host name. Closing the channel "enough" ends the enqueues.
 type drill struct {
 	*hosts.Operator
 	book    *book

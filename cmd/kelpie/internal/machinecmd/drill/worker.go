@@ -17,11 +17,11 @@ import (
 
 // During a drill, each of the three machines needs an application that uses it. A worker plays that part on the
 // operator's computer: through the HTTP API of one node it enqueues a job every 200 ms, polls for jobs, holds each
-// for 2 seconds, and reports it as completed. It writes each of these events into the book, from which the verdict
-// is computed.
+// for 2 seconds, and reports it as completed. It records each of these events in the type book, from which the
+// verdict is computed.
 
 const (
-	name         = "kelpie-drill" // of the queue, the kind and the token
+	name         = "kelpie-drill" // the name of the drill's queue, kind and token
 	enqueueEvery = 200 * time.Millisecond
 	jobTakes     = 2 * time.Second
 	callTimeout  = 15 * time.Second
@@ -64,7 +64,7 @@ type result struct {
 	run     int
 }
 
-// work enqueues until enough is closed, and runs jobs until ctx ends.
+// work enqueues until the channel "enough" is closed, and runs jobs until ctx ends.
 func (w *worker) work(ctx context.Context, enough <-chan struct{}) {
 	defer w.client.CloseIdleConnections()
 	var loops sync.WaitGroup

@@ -1,6 +1,7 @@
-// Package hosts does the work of "kelpie machines" that needs SSH. A command locks the hosts so that no second
-// operator interferes, reads their facts, and later runs the steps that package plan has derived from those facts.
-// What runs on a host is usually a shell function of package scripts.
+// Package hosts does the work of "kelpie machines" that needs SSH. A command that changes the hosts first locks
+// them, so that no second operator interferes. It reads their facts, such as what is installed and what runs, and
+// later runs the steps that package plan has derived from those facts. What runs on a host is usually a shell
+// function of package scripts.
 package hosts
 
 import (

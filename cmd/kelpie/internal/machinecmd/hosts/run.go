@@ -26,8 +26,9 @@ import (
 // the failed step's own Undo and Revert steps run.
 
 const (
-	wholeWithin  = 10 * time.Minute // for the whole reserve; a replica needs minutes to copy a large data set
-	othersWithin = time.Minute      // for the two other machines; after a pause, a Sentinel starts no failover for 30 s
+	wholeWithin = 10 * time.Minute // the wait for the whole reserve; a replica needs minutes to copy a large data set
+	// the wait for the two other machines; after a pause, a Sentinel starts no failover for 30 s
+	othersWithin = time.Minute
 	undoWithin   = time.Minute
 )
 

@@ -317,8 +317,9 @@ func (s *applyPlanner) startNodes() error {
 	return nil
 }
 
-// shareNotify copies the URL of the setting notify to where the keeper may read it, or removes the copy. It comes after
-// the nodes have started, because the keeper would report that none runs. Release 1.9 lacks the command, and exits with 2.
+// shareNotify returns the step that copies the URL of the setting notify to where the keeper may read it, or
+// removes the copy. The keeper uses that URL to report that no node runs, so the step must come after the nodes
+// have started. Release 1.9 lacks the command, and exits with 2.
 func (h Host) shareNotify() Step {
 	return h.step("give the keeper the setting notify", "sh", "-c", "kelpie machines share-notify || [ $? = 2 ]").quiet()
 }

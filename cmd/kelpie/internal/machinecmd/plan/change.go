@@ -42,7 +42,7 @@ const (
 const (
 	handedOver   = "handed-over"   // applications can take the new variables
 	finishing    = "finishing"     // a run with --finish has begun
-	ownPasswords = "own-passwords" // see changeOwnPasswords
+	ownPasswords = "own-passwords" // the passwords that only the machines use have been changed
 )
 
 func kindOf(id string) string {
@@ -211,7 +211,8 @@ func (c *change) end(scheme string) {
 }
 
 // programs lists the operator's own programs that are connected directly to Redis now, as "ADDRESS as USER". It
-// returns "" if there are none. Connections from the hosts count as Kelpie's own, unless they use the user enqueue.
+// returns "" if there are none. Connections from the hosts count as Kelpie's own, unless they use the Redis user
+// "enqueue". Connections of the user "default" are left out.
 func (all Hosts) programs() string {
 	var names []string
 	for _, server := range all {

@@ -8,9 +8,9 @@ import (
 )
 
 // A mistake in the operator's list of hosts could mix two installations, or overwrite a Redis that belongs to
-// something else. So before a command changes anything, it checks the facts of all hosts: their addresses, their
-// operating system, what else runs there, and whether their disks fit the memory of Redis. Each refusal says what
-// to do instead.
+// something else. So before a command changes anything, it checks what was found on the hosts (their facts). Most
+// commands check the addresses. An apply or a restore also checks the operating system, what else runs there, and
+// whether the disks fit the memory of Redis. Most refusals say what to do instead.
 //
 // Notes, at the end, turns the same facts into the warnings that "kelpie machines" prints below the status.
 
@@ -103,8 +103,8 @@ func (h Host) maxMemory() int64 {
 // fit, and a new installation gets 90 % of that on all three machines.
 //
 // checkSizes returns that lower limit, or 0 if none is needed. If the installation exists, or the operator has
-// chosen a maxmemory, a small disk only causes a warning. gets reports whether this command sets chosenMB on a
-// host. checkSizes also warns of a machine without a time service.
+// chosen a maxmemory, a small disk only causes a warning. The function "gets" reports whether this command sets
+// chosenMB on a host. checkSizes also warns of a machine without a time service.
 func (p *Plan) checkSizes(servers Hosts, chosenMB int64, gets func(Host) bool, isNew bool) (limitMB int64, _ error) {
 	var smallest Host
 	for _, h := range servers {

@@ -37,7 +37,7 @@ type Facts struct {
 	Arch           string
 	MemoryMB       int64
 
-	Version  string // of the package kelpie; "" if that is missing, half installed, or cannot run Redis
+	Version  string // the version of the package kelpie; "" if that is missing, half installed, or cannot run Redis
 	Kept     string // SHA-256 of the host's copy of that .deb file, or ""
 	HasRedis bool
 
@@ -53,7 +53,7 @@ type Facts struct {
 
 	Agent unit.Facts // about the agent that runs its crontabs
 
-	IsSecure, HasPeer bool // its Redis uses TLS; its Redis has the user peer
+	IsSecure, HasPeer bool // its Redis uses TLS; it has the user "peer", as which servers log in to each other
 	HasAuthorities    bool // the files of both certificate authorities are intact, though perhaps expired
 	HasBadRedisCert   bool // a certificate or an authority is damaged, or has expired
 	HasBadNodeCert    bool
@@ -61,8 +61,8 @@ type Facts struct {
 	OtherTokens       []access.Token // from its other token files
 	PlainTokens       []string       // names of tokens that still arrive without TLS, during a move to TLS
 	Login             string         // a digest of the password of its nodes
-	LiveNodes         []LiveNode     // of the whole cluster; only the master reports them
-	Clients           []Client       // of its Redis
+	LiveNodes         []LiveNode     // the nodes of the whole cluster; only the master reports them
+	Clients           []Client       // the programs that are connected to its Redis
 
 	HasData, IsReplica bool
 	IsMaster           bool // its Redis says so now

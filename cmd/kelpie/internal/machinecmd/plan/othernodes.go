@@ -6,10 +6,14 @@ import (
 	"strings"
 )
 
-// This file is about the live nodes that are no units of Kelpie's package. They run on other hosts, or in the user's
-// own programs. A node of the second sort is a guest of its host.
+// Not every live node of a cluster is a systemd unit that "kelpie machines" manages. Some run on hosts that the
+// operator has not named, and some inside the operator's own Go programs. A command cannot upgrade or restart these
+// unmanaged nodes, so it names them in a warning.
+//
+// An unmanaged node that runs on one of the named hosts is called a guest of that host. A reboot would interrupt
+// its jobs, so the reboot drains it first, and afterwards waits for it.
 
-// unmanagedNodes returns these nodes.
+// unmanagedNodes returns the live nodes that are not a unit on any of the hosts.
 func (all Hosts) unmanagedNodes() (nodes []LiveNode) {
 	for _, h := range all {
 		nodes = append(nodes, h.LiveNodes...)
@@ -36,8 +40,8 @@ func (all Hosts) guestsOf(hosts ...Host) []string {
 	return namesOf(slices.DeleteFunc(all.unmanagedNodes(), func(n LiveNode) bool { return !slices.ContainsFunc(hosts, n.runsOn) }))
 }
 
-// runsOn goes by the node's address. A node without a useful address is recognized by its default name, which is HOST
-// or HOST-INSTANCE.
+// runsOn reports whether the node runs on the host h, judging by its gossip address. A node that has none, or a
+// loopback address, is recognized by its default name, which is HOST or HOST-INSTANCE.
 func (n LiveNode) runsOn(h Host) bool {
 	if at, err := netip.ParseAddrPort(n.Address); err == nil && !at.Addr().IsLoopback() {
 		return slices.Contains(h.Addresses, at.Addr().String())
@@ -45,7 +49,8 @@ func (n LiveNode) runsOn(h Host) bool {
 	return h.Agent.Host != "" && strings.HasPrefix(n.Name+"-", h.Agent.Host+"-")
 }
 
-// withGuests makes a step of afterJobs let the jobs of guests finish too.
+// withGuests extends a step from Host.afterJobs, so that it first drains the guests too, and resumes them if it
+// fails.
 func (s Step) withGuests(guests []string) Step {
 	if guests == nil {
 		return s
@@ -68,7 +73,7 @@ func (h Host) awaitGuests(guests []string) (steps []Step) {
 	return steps
 }
 
-// LeftAlone returns the warning of a command that does not reach those nodes, or "".
+// LeftAlone returns the warning that a command does not reach the unmanaged nodes, or "" if there are none.
 func (all Hosts) LeftAlone() string { return leftAlone(all.otherNodeNames()) }
 
 func leftAlone(names []string) string {
@@ -78,7 +83,8 @@ func leftAlone(names []string) string {
 	return "these nodes are left alone, since they run on other hosts or in your own programs: " + strings.Join(names, " ")
 }
 
-// warnOfOtherNodes leaves out the nodes that the command does reach.
+// warnOfOtherNodes adds the warning about unmanaged nodes to the plan. It leaves out the nodes named in "reached",
+// which the command does handle.
 func (p *Plan) warnOfOtherNodes(all Hosts, reached ...string) {
 	names := slices.DeleteFunc(all.otherNodeNames(), func(name string) bool { return slices.Contains(reached, name) })
 	if warning := leftAlone(names); warning != "" {

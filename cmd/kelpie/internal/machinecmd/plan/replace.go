@@ -32,8 +32,8 @@ const openReplacement = `a replacement has not ended; repeat "kelpie machines ap
 type replacement struct {
 	change              // its servers are the machines that stay
 	old, address string // the addresses of the old machine and of the new machine
-	// change only the lists of addresses, and no passwords. That is enough if the replacement has ended except on a
-	// host with only nodes, or if it cannot end as planned.
+	// onlyLists says that only the lists of addresses change, and no passwords. That is enough if the replacement
+	// has ended except on a host with only nodes, or if it cannot end as planned.
 	onlyLists bool
 }
 

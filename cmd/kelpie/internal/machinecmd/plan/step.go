@@ -8,9 +8,9 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts/scripts"
 )
 
-// A command of "kelpie machines" first describes all that it will do as data: a Plan, which is a list of Steps. So
-// the same description serves for --dry-run, for the progress lines and for the real run, which is the job of
-// package hosts. Here are these types, and helpers that build the steps which several commands share.
+// A command of "kelpie machines" that changes hosts first describes what it will do as data: a Plan, which is a
+// list of Steps. So the same description serves for --dry-run, for the progress lines and for the real run, which
+// package hosts carries out. Here are these types, and helpers that build the steps which several commands share.
 
 // Plan is what a command does.
 type Plan struct {

@@ -8,9 +8,9 @@ import (
 )
 
 // A command may be interrupted halfway, and the next person to look at the cluster may be another operator on
-// another computer. So before its first change, a command writes its own command line into a note on every host,
-// and it deletes the note at its end. While such a note exists, "kelpie machines" warns that a command is
-// unfinished, and prints the line that continues it.
+// another computer. So before its first change, a command such as apply or restart writes its own command line into
+// a note on every host, and it deletes the note at its end. While such a note exists, "kelpie machines" warns that
+// a command is unfinished, and prints the line that continues it.
 
 // Unfinished is the note of a command that has begun to change hosts, and has not ended.
 type Unfinished struct {
@@ -18,7 +18,7 @@ type Unfinished struct {
 	Line string // the command line that continues it, from any computer
 }
 
-// The kinds of notes that more than one command uses.
+// Some kinds of notes. Other commands use their own name, or define a kind themselves.
 const (
 	OfApply    = "apply" // also used by a restore, because a later apply gives the restore up
 	OfSettings = "settings"

@@ -9,19 +9,25 @@ import (
 	"time"
 )
 
+// A command must not hang on a host that is off, so ssh gets the option ConnectTimeout. But an option on the
+// command line would override a longer timeout in the operator's SSH configuration, which a jump host may need. So
+// the code here first asks ssh what is configured, and adds its default only if nothing is.
+
 const (
-	// defaultConnectSeconds notices a silent host. OpenSSH counts the whole login at a jump host towards
-	// this time, so an operator who types a password and a code there needs a longer timeout.
+	// defaultConnectSeconds is how long ssh waits for a host that does not answer. OpenSSH counts the whole login
+	// at a jump host towards this time, so an operator who types a password and a code there needs a longer
+	// timeout.
 	defaultConnectSeconds = 15
 
-	// loginWithin is how long sshd waits for a password by default. It also bounds a wrapper without timeouts.
+	// loginWithin is how long a login may take, and equals the time that sshd waits for a password by default. It
+	// also applies if --ssh names a wrapper, a program other than OpenSSH, which may have no timeout.
 	loginWithin = 2 * time.Minute
 )
 
 // connectTimeout is the option ConnectTimeout for one host. The zero value is for a wrapper and for this
 // computer, which have no such option.
 type connectTimeout struct {
-	configured time.Duration // by the operator, in a file or with --ssh
+	configured time.Duration // the timeout that the operator has set, in a file or with --ssh
 	isDefault  bool          // the operator has configured none, so defaultConnectSeconds applies
 	command    string        // the operator's ssh with its options
 }
@@ -67,7 +73,8 @@ func (t connectTimeout) noAnswer() error {
 	return &Error{lostCode, fmt.Sprint("no answer within ", t.loginLimit())}
 }
 
-// explain says how to wait longer, if a login has failed at the default timeout. Only the message of ssh tells that.
+// explain adds advice on how to wait longer, if a login has failed at the default timeout. It looks at the message
+// of ssh, because the exit code does not show a timeout.
 func (t connectTimeout) explain(err error) error {
 	failed, ok := errors.AsType[*Error](err)
 	hasTimedOut := ok && failed.Code == lostCode && strings.Contains(failed.Stderr, "timed out")

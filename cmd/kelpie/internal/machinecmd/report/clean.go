@@ -9,8 +9,8 @@ import (
 
 // A report for support leaves the operator's company, so it must contain no secrets and no payloads. Two filters
 // see to that. First, the files that can quote users' data each have a cleaner. For logs, the cleaner keeps only
-// lines of a known form, and drops everything else. Second, in all files, the host's known secrets and any text
-// that looks like a secret are replaced by "[hidden]".
+// lines of a known form, and drops everything else. Second, in all files that come from a host, the host's known
+// secrets and any text that looks like a secret are replaced by "[hidden]".
 
 const hidden = "[hidden]"
 
@@ -26,8 +26,8 @@ var secrets = []*regexp.Regexp{
 
 var userPassword = regexp.MustCompile(`( [>#])\S+`)
 
-// hider returns a function that hides all text that looks like a secret. It also hides each word of known, the
-// host's actual secrets, that has at least 8 characters.
+// hider returns a function that hides all text that looks like a secret. The argument "known" lists the host's
+// actual secrets, and each of its words with at least 8 characters is hidden too.
 func hider(known string) func(string) string {
 	const shortest = 8
 	var pairs []string

@@ -2,11 +2,12 @@
 // does not reach all hosts. The caller takes a sample each second after a host has restarted, and passes it to
 // Judge.
 //
-// If all is well, the watch ends after 5 seconds. If a restarted node has crashed, or has only failed the jobs of
-// some kind, it lasts up to 90 seconds. The rollout stops if the unit crashes 3 times, or if a restarted node or
-// pull worker fails every job of a kind that others complete. Jobs that fail everywhere do not stop it, because the
-// restart is not their cause. It also stops if the new release cannot run stored jobs that the former release
-// could: see unreadable.go.
+// If all is well, the watch ends after 5 seconds, or later if the new release is still checking the stored jobs. If
+// a restarted node has crashed, or has only failed the jobs of some kind, it lasts up to 90 seconds. The rollout
+// stops if the unit crashes 3 times, if a restarted node stays missing, or if a restarted node or pull worker fails
+// every job of a kind that others complete. Jobs that fail everywhere do not stop it, because the restart is not
+// their cause. It also stops if the new release cannot run stored jobs that the former release could: see
+// unreadable.go.
 package rollout
 
 import (
@@ -18,7 +19,7 @@ import (
 
 const (
 	shortest = 5 * time.Second  // how long a watch lasts at least
-	longest  = 90 * time.Second // and at most
+	longest  = 90 * time.Second // how long a watch lasts at most
 
 	manyCrashes = 3                // this many crashes stop the rollout
 	nextCrash   = 30 * time.Second // after a crash, how long to wait for another
@@ -57,7 +58,7 @@ type NeverCompleted struct {
 type Sample struct {
 	Now     time.Time // by the host's clock
 	Crashes int       // restarts of the unit by systemd
-	Nodes   []Node    // of the whole cluster; none if they could not be read
+	Nodes   []Node    // the nodes of the whole cluster; none if they could not be read
 }
 
 // Restart says when a node, or the host of a pull worker, was restarted.

@@ -6,6 +6,11 @@ import (
 	"strings"
 )
 
+// A new release of an application may be unable to run jobs that are already stored, because it cannot decode their
+// payloads or has dropped a handler. A delayed job would show that only long after the rollout. So one node of each
+// release tries a sample of the stored jobs, and the rollout waits for its result. It stops if the former release
+// could run jobs that the new one cannot.
+
 // Unreadable is a kind with jobs that a node cannot run. nodestore.UnreadableJobsInfo explains the fields.
 type Unreadable struct {
 	Queue        string `json:"queue"`
@@ -17,9 +22,9 @@ type Unreadable struct {
 	LacksHandler bool   `json:"lacks_handler"`
 }
 
-// findUnreadable describes the jobs that the release of a restarted node has made unreadable, or returns "". Any node of
-// that release may report them, and one of them checks the stored jobs. isChecked is false until that check has ended.
-// A node without a release needs no check.
+// findUnreadable describes the jobs that the release of the named node has made unreadable, or returns "". Any node
+// of that release may report such jobs, and one of them checks the stored jobs. isChecked is false until that check
+// has ended. A node of the command kelpie reports no release, and needs no check.
 func (w Watch) findUnreadable(name string, nodes []Node) (fault string, isChecked bool) {
 	self := slices.IndexFunc(nodes, func(n Node) bool { return n.Name == name && n.Release != "" })
 	if w.IsWorker || self < 0 {

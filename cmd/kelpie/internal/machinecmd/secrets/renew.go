@@ -66,8 +66,8 @@ func (h Host) hasExpiredAddress() bool {
 	return trusted != "" && !certs.IsForeign(trusted) && certs.Valid(trusted) == ""
 }
 
-// Renew replaces the authorities of this machine that are not valid by those in sound, which come from Authorities.
-// Then it issues a new certificate for Redis, unless the present one is valid.
+// Renew replaces the authorities of this machine that are not valid by those in the argument "sound", which come
+// from Authorities. Then it issues a new certificate for Redis, unless the present one is valid.
 func (h Host) Renew(address string, sound map[string]Authority) error {
 	for _, a := range authorities {
 		if h.isValid(a.signer, a.trusted, "") {

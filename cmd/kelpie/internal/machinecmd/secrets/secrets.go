@@ -24,7 +24,8 @@ import (
 	"github.com/kelpiehq/kelpie/internal/machine"
 )
 
-// Host is the folder below which the files of a host are found. It is "", the real root, except in tests.
+// Host is the folder below which the files of a host are found. It is normally "", the real root. Tests use another
+// folder, and so does the copy that Reissue prepares for a new host.
 type Host string
 
 // The kinds of changes.
@@ -144,8 +145,8 @@ func (h Host) Drop() error {
 	return errors.Join(err, h.Allow(c.Passwords, true))
 }
 
-// Allow adds a password to each of the given users, in the ACL files of Redis and of the Sentinel. If only is true,
-// it also removes their other passwords.
+// Allow adds a password to each of the given users, in the ACL files of Redis and of the Sentinel. If the argument
+// "only" is true, it also removes their other passwords.
 func (h Host) Allow(passwords map[string]string, only bool) error {
 	return errors.Join(h.edit(redisUsers, withPasswords(passwords, only)), h.edit(sentinelUsers, withPasswords(passwords, only)))
 }
