@@ -14,7 +14,7 @@ import (
 // names the job, the queue or the field. IsUnknown, which some of the comments mention, is in the packages store
 // and queue.
 var (
-	// ErrBadInput means that an argument or a field is invalid. Nothing was sent to Redis.
+	// ErrBadInput means that an argument or a field is invalid. Nothing was changed.
 	ErrBadInput = errors.New("bad input")
 	// ErrTooLarge means that a payload, a result or a saved value exceeds its size limit, and was not stored.
 	ErrTooLarge = errors.New("payload is over the limit")

@@ -99,10 +99,10 @@ type Header struct {
 	Unique         UniqueKey
 	Origins        string         // with ChosenID: the job's earlier queues, separated by commas
 	Schedule       string         // the name of the schedule that has started the job
-	Expect         time.Duration  // only in the header of a schedule: see parseExpect
+	Expect         time.Duration  // only for a schedule: how soon after a tick a run must have succeeded
 	TypeMark       jsonshape.Mark // describes the Go type that has written the payload
 	Traceparent    string         // the tracing span of the enqueue
-	Digest         string         // see Keyed
+	Digest         string         // a hash of the content of a job with an idempotency key: see Keyed
 	Group          string
 	Order          Order
 	Meta           Meta

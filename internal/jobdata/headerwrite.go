@@ -55,7 +55,7 @@ type Terms struct {
 	Expires   time.Duration
 	Backoff   Backoff
 	TypeMark  jsonshape.Mark
-	Digest    string // see Keyed
+	Digest    string // a hash of the job's content: see Keyed
 	Group     string
 	Order     Order
 	Meta      Meta
@@ -218,8 +218,8 @@ const ScheduleRetention = 24 * time.Hour
 // ScheduleHeader returns the header that a schedule stores for its jobs. The queue's retention replaces
 // ScheduleRetention if it is longer, unless isOwnRetention says that the caller has set the retention.
 //
-// expect is in the header and is no field of the schedule's record, because a node of an older release drops
-// unknown fields when it rewrites a record.
+// The schedule's option "expect" is in the header and is no field of the schedule's record, because a node of an
+// older release drops unknown fields when it rewrites a record.
 func (t *Terms) ScheduleHeader(isOwnRetention bool, expect time.Duration) string {
 	b := t.appendWithoutTime(nil)
 	if isOwnRetention && Millis(t.Retention) == Millis(ScheduleRetention) {
@@ -238,7 +238,8 @@ func (t *Terms) ScheduleHeader(isOwnRetention bool, expect time.Duration) string
 }
 
 // TickHeader turns the header of a schedule into the header for the job of a tick. The job does not get the
-// schedule's expect. It gets the schedule's name, and the first letter of overlap: allow, skip or replace.
+// schedule's option "expect". It gets the schedule's name, and the first letter of the overlap policy: allow, skip
+// or replace.
 func TickHeader(header, schedule, overlap string) string {
 	all := optionsAfterNewline(header)
 	return strings.TrimSuffix(header, string(all)) + string(all.without(optExpect)) + option(optSchedule, overlap[:1]+schedule)

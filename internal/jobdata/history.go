@@ -35,7 +35,9 @@ import (
 //	000<s>   like 0<s>, but the last snooze was a wait for a turn; 0000<s> is the same for 00<s>
 //	01       a zero and one digit: the job has this Deferral
 //
-// Older releases read the two zeros of a turn as further snoozes, and release 1.9 reads a Deferral as one snooze.
+// A job waits for a turn if its handler takes many jobs in one call, and already runs as many calls of such retries
+// as it may. Older releases read the two zeros of a turn as further snoozes, and release 1.9 reads a Deferral as
+// one snooze.
 
 // AttemptHistory is the parsed record of a job's earlier attempts. Its methods return a changed copy, and those
 // named After... return the new text for the hash "tries".
@@ -96,7 +98,7 @@ type Deferral int
 // The values of Deferral. The script reschedule.lua writes DeferralEnded.
 const (
 	NoDeferral         Deferral = iota
-	DeferredForOutage           // every attempt of the job's kind has failed: see blame.Trial
+	DeferredForOutage           // the retry waits for the end of an outage of its kind: see blame.Trial
 	DeferralEnded               // a user has chosen when the attempt runs, so no node puts it off for an outage
 	DeferredUnreadable          // a worker could not decode the payload, and another release may: see unreadable.go
 )

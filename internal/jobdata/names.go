@@ -18,8 +18,8 @@ const DefaultQueue = "default"
 // name.
 const SharedName = "cluster"
 
-// CheckName returns an ErrBadInput unless name is valid for a queue, a kind, a node or a prefix. what says in the
-// error which of these it is.
+// CheckName returns an ErrBadInput unless name is valid for a queue, a kind, a node or a prefix. The argument
+// "what" says in the error which of these it is.
 func CheckName(what, name string) error {
 	switch {
 	case !consists(name, ofName), name == ".", name == "..":
@@ -38,8 +38,8 @@ func CheckName(what, name string) error {
 // "mail.send".
 func withDots(name string) string { return strings.ReplaceAll(name, ":", ".") }
 
-// consists reports whether s has 1 to 100 bytes, and the function of accepts each of them. It runs for every claim,
-// so it avoids a regular expression, which would be slower.
+// consists reports whether s has 1 to 100 bytes, and the given function accepts each of them. It runs for every
+// claim, so it avoids a regular expression, which would be slower.
 func consists(s string, of func(byte) bool) bool {
 	for i := range len(s) {
 		if !of(s[i]) {

@@ -22,11 +22,11 @@ import (
 // id must not show that output. So each entry names its job by the time of the enqueue, or its attempt by the
 // token, and readers ignore an entry that does not match. The script trim.lua deletes such leftovers.
 //
-// In the hash lines, the fence and the count describe the last attempt that has logged. When a later attempt logs,
-// it copies these two numbers to a line of their own, after the log lines that they describe. Older releases skip
-// that line.
+// In the hash "lines", the fence and the count describe the last attempt that has logged. When a later attempt
+// logs, it copies these two numbers to a line of their own, after the log lines that they describe. Older releases
+// skip that line.
 //
-// The token in the hash lines identifies the last attempt of a job that has ended and is kept. If the job has no
+// The token in the hash "lines" identifies the last attempt of a job that has ended and is kept. If the job has no
 // log, the token is the whole entry. Older releases ignore the token in both forms, and delete it like a log. A
 // note can follow the token: see LastAttempt.
 
@@ -50,7 +50,8 @@ type Progress struct {
 // LastLines returns the last n lines, or all lines if there are fewer. The result shares the memory of lines.
 func LastLines(lines []string, n int) []string { return lines[max(len(lines)-n, 0):] }
 
-// EncodeLog returns the last MaxLogLines lines as the hash lines stores them: each is a newline and a JSON string.
+// EncodeLog returns the last MaxLogLines lines as the hash "lines" stores them: each is a newline and a JSON
+// string.
 func EncodeLog(lines []string) string {
 	var b []byte
 	for _, line := range LastLines(lines, MaxLogLines) {
@@ -68,14 +69,14 @@ func RoundPercent(p float64) float64 {
 	return 0
 }
 
-// own removes the time of the enqueue from an entry of the hash results or lines. It reports false if the time
+// own removes the time of the enqueue from an entry of the hash "results" or "lines". It reports false if the time
 // differs, which means that the entry belongs to another job with the same id.
 func (h Header) own(value string) (string, bool) {
 	return strings.CutPrefix(value, strconv.FormatInt(h.Enqueued, 10)+" ")
 }
 
-// ParseResult returns the job's result from its value in the hash results. It returns nil if the value
-// belongs to another job with the same id.
+// ParseResult returns the job's result from its value in the hash "results". It returns nil if the value belongs to
+// another job with the same id.
 func (h Header) ParseResult(value string) []byte {
 	if result, ok := h.own(value); ok {
 		return []byte(result)
@@ -83,9 +84,9 @@ func (h Header) ParseResult(value string) []byte {
 	return nil
 }
 
-// ParseLog returns the job's log from its value in the hash lines. It returns nil if the value belongs to
-// another job with the same id. starts[i] is the start of the attempt that wrote log[i], or the zero time
-// if that is unknown.
+// ParseLog returns the job's log from its value in the hash "lines". It returns nil if the value belongs to another
+// job with the same id. starts[i] is the start of the attempt that wrote log[i], or the zero time if that is
+// unknown.
 func (h Header) ParseLog(value string) (log []string, starts []time.Time) {
 	rest, ok := h.own(value)
 	if !ok {
@@ -109,8 +110,8 @@ func (h Header) ParseLog(value string) (log []string, starts []time.Time) {
 	return log, starts
 }
 
-// ParseLastAttempt returns the node and the start of the job's last attempt, from the token in its value in
-// the hash lines. Both are zero if the value has no token, or belongs to an earlier job with the same id.
+// ParseLastAttempt returns the node and the start of the job's last attempt, from the token in its value in the
+// hash "lines". Both are zero if the value has no token, or belongs to an earlier job with the same id.
 func (h Header) ParseLastAttempt(value string) (node string, start time.Time) {
 	head, _, _ := strings.Cut(value, "\n")
 	words := strings.Fields(head)
@@ -124,9 +125,9 @@ func (h Header) ParseLastAttempt(value string) (node string, start time.Time) {
 	return "", start
 }
 
-// ParseProgress parses a job's entry in the hash progress, for the attempt with the given token. at is the time of
-// the last report, or zero if the entry belongs to another attempt. p is nil if no report has contained a Progress.
-// worker names the pull worker that holds the job, if any.
+// ParseProgress parses a job's entry in the hash "progress", for the attempt with the given token. The result "at"
+// is the time of the last report, or zero if the entry belongs to another attempt. p is nil if no report has
+// contained a Progress. The result "worker" names the pull worker that holds the job, if any.
 func ParseProgress(value, token string) (p *Progress, worker string, at time.Time) {
 	rest, ok := strings.CutPrefix(value, token+" ")
 	if !ok {
@@ -161,9 +162,9 @@ func WhyNotKept(log []string) string {
 
 // LastAttempt is what is known about the last attempt of a job that has ended.
 //
-// The hash progress contains the pull worker and the progress of an attempt only while the attempt runs. But an
+// The hash "progress" contains the pull worker and the progress of an attempt only while the attempt runs. But an
 // operator also wants to know which worker has completed a job, and how far a dead job had come. So a note can
-// follow the token of the last attempt in the hash lines:
+// follow the token of the last attempt in the hash "lines":
 //
 //	<fence> <session>;[<pull worker>][;<percent> <text>]
 //
@@ -182,8 +183,8 @@ const UnnamedWorker = "*"
 // take the name of the node from the text before the last "-", and so ignore a note that contains none.
 func EscapeNote(text string) string { return strings.ReplaceAll(url.QueryEscape(text), "-", "%2D") }
 
-// ParseLastAttemptNote reads the note from a job's value in the hash lines. The note belongs to the job only
-// if Header.ParseLastAttempt finds a node in that value.
+// ParseLastAttemptNote reads the note from a job's value in the hash "lines". The note belongs to the job only if
+// Header.ParseLastAttempt finds a node in that value.
 func ParseLastAttemptNote(value string) (a LastAttempt) {
 	head, _, _ := strings.Cut(value, "\n")
 	_, note, _ := strings.Cut(head, ";")

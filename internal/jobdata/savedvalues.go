@@ -45,7 +45,7 @@ const (
 // Kelpie saves these values itself. They do not count against the limits.
 const (
 	UnstoredName = "kelpie.unstored" // lists the calls of Once whose results were lost: see jobrun/onceunstored.go
-	waitedName   = "kelpie.waited"   // a pull worker saves a new value here to get extra time: see beginWait in jobrun
+	waitedName   = "kelpie.waited"   // a pull worker saves a new value here only to restart the job's timeout
 )
 
 // IsKelpiesName reports whether name belongs to a value that Kelpie saves itself.

@@ -38,7 +38,7 @@ const (
 	OutcomeRelease   Outcome = 'L' // the job goes back to its queue at once
 	OutcomeNoHandler Outcome = 'U' // the node has no handler for the job, so the job is postponed
 	OutcomeExpire    Outcome = 'E' // the job expired before the attempt could start, and is cancelled
-	OutcomeStall     Outcome = 'T' // the pull worker that ran the job stopped responding
+	OutcomeStall     Outcome = 'T' // the pull worker that ran the job has crashed or stopped responding
 	OutcomeLastStall Outcome = 'K' // like OutcomeStall, or an interruption, but the job has no attempt left
 )
 

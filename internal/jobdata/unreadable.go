@@ -8,10 +8,11 @@ import (
 // user's program may be able to decode it. So a node can put such a job off instead of making it dead, which
 // package node/internal/releases decides. This file computes how long the job may wait for such a worker.
 
-// How long an unreadable job waits at most, from the first time that a worker could not read it.
+// These limit how long an unreadable job waits, counted from the first time that a worker could not read it. Pull
+// workers report no release, so their limit is short.
 const (
 	UnreadableFor       = 24 * time.Hour   // on Go nodes; limited, because two programs may share a kind for good
-	UnreadablePulledFor = 10 * time.Minute // on pull workers, which report no release
+	UnreadablePulledFor = 10 * time.Minute // on pull workers
 
 	// unreadableHoldsFor applies to a job that keeps newer jobs from starting, although its user has said that the
 	// newer jobs matter more: see Header.HoldsNewerJobs. It is long enough for the job to reach each release that

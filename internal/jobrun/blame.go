@@ -73,7 +73,8 @@ func HasMissedOn(c *Claim, taker blame.Taker) bool {
 	return slices.Contains(takers, taker)
 }
 
-// misses returns the taker of each miss in a history, newest first, and whether the newest miss was a crash.
+// misses returns the taker of each miss in a history, newest first, and whether the newest miss was a crash. It
+// leaves out discards.
 func misses(t jobdata.AttemptHistory) (takers []blame.Taker, isNewestCrash bool) {
 	blamed := t.Blamed()
 	for i, failure := range t.Failures() {
@@ -101,8 +102,8 @@ func WorkerOf(c *Claim) string { return c.tries.Worker }
 // Discard and for an undecodable input, since the job then gets no further attempt.
 func (s *Result) IsFailure() bool { return s.isFailure }
 
-// MissOf returns what a result adds to the blame.Streak of the node or worker that ran the attempt. It sets
-// only Points, IsCrash and IsDiscard.
+// MissOf returns what a result adds to the blame.Streak (the misses in a row) of the node or worker that ran the
+// attempt. It sets only Points, IsCrash and IsDiscard.
 func MissOf(s *Result) blame.Miss {
 	m := blame.Miss{Points: int(s.points)}
 	if !s.isFailure {
@@ -111,8 +112,9 @@ func MissOf(s *Result) blame.Miss {
 	return m
 }
 
-// Crashed returns the result of an attempt whose process has died, as its pull worker has reported. shared says
-// that the worker also held another job, which may be the cause: see stall.
+// Crashed returns the result of an attempt whose process has died, as its pull worker has reported. The argument
+// "shared" says that the worker also held another job, which may be the cause. The function stall decides what the
+// crash costs the job.
 func Crashed(c *Claim, node string, shared bool, why error) *Result {
 	s := stall(c, c.history(), node, shared, why)
 	s.points = blame.CrashPoints
@@ -124,8 +126,8 @@ func Vanished(c *Claim, node string, shared bool, silence time.Duration) *Result
 	return Crashed(c, node, shared, fmt.Errorf("worker %s was silent for %v", c.tries.Worker, silence))
 }
 
-// Room says how many suspects may run at a time on a node. A suspect is a job that was running
-// during two node crashes, and may have caused them.
+// Room says how many suspects may run at a time on a node. A suspect is a job that was running during two crashes
+// of nodes or workers, and may have caused them.
 type Room struct {
 	Free int // unused slots for suspects
 	All  int // all slots for suspects, used or not
@@ -136,8 +138,8 @@ func (x Fetch) room() string {
 	return strconv.Itoa(max(x.Suspects.Free, 0)) + " " + strconv.Itoa(max(x.Suspects.All, 0))
 }
 
-// Places returns how many of a node's slots for suspects this job occupies. all is the number of these slots. A job
-// that is not a suspect occupies none.
+// Places returns how many of a node's slots for suspects this job occupies. Its argument is the number of all these
+// slots. A job that is not a suspect occupies none.
 //
 // With 16 slots, a job occupies 1 after two crashes, then 2, 4 and 8, and all 16 after six crashes. With more
 // slots, the number grows faster, and also reaches all after six crashes. So a job that crashes nodes is soon the

@@ -29,12 +29,12 @@ type Claim struct {
 	header   jobdata.Header
 	tries    jobdata.AttemptHistory // the job's earlier attempts
 	expired  bool                   // the job had already expired when it was claimed
-	reported atomic.Bool            // see MarkReported
+	reported atomic.Bool            // Redis may have stored progress for this attempt: see MarkReported
 	broken   error                  // why the job's body cannot be parsed, or nil
-	putOff   time.Duration          // see PutOff
-	runner   Runner                 // see SetRunner
+	putOff   time.Duration          // how long the job's retry waits for the end of an outage: see PutOff
+	runner   Runner                 // the node or the test that runs the attempt
 	output   atomic.Pointer[output] // nil until the attempt produces output
-	call     atomic.Pointer[string] // see SetCall
+	call     atomic.Pointer[string] // the id of the call, if the handler takes many jobs at once
 }
 
 // newClaim builds a claim from a job as Redis stores it. record is the job's entry in the hash "tries", or "". If
@@ -90,16 +90,16 @@ type Result struct {
 
 	claim *Claim
 	tries string        // the new attempt history; "" keeps the old one
-	again bool          // see Again
+	again bool          // the result may have been sent before: see Again
 	hold  time.Duration // the job's HoldOf at the time when the result was sent
 
 	signal         string // the name of the signal for which a snooze waits
-	isFailure      bool   // see IsFailure
-	points         int8   // see MissOf
+	isFailure      bool   // the attempt ended with an error, a panic or a timeout
+	points         int8   // what the result weighs for circuit breakers: see MissOf
 	unstarted      bool   // no handler has started, so rate limits get their tokens back
-	isDeferred     bool   // see IsDeferred
-	asksForExpired bool   // see Fetch.ClearsExpired
-	noRoom         error  // see NoRoom
+	isDeferred     bool   // the job is put off without an attempt
+	asksForExpired bool   // Redis may claim further expired jobs: see Fetch.ClearsExpired
+	noRoom         error  // the resource that the node lacked to start the handler: see NoRoom
 }
 
 // Claim returns the attempt that this result ends.
@@ -149,7 +149,7 @@ func Unstarted(c *Claim) *Result {
 }
 
 // deferred returns a result that delays a job whose handler has not run. It counts neither against MaxAttempts nor
-// for rate limits. The history t can be large, so the result contains it only if why differs from the stored
+// for rate limits. The history t can be large, so the result contains it only if the reason differs from the stored
 // Deferral.
 func (c *Claim) deferred(t jobdata.AttemptHistory, why jobdata.Deferral, delay time.Duration) *Result {
 	result := &Result{Verb: jobdata.OutcomeSnooze, Delay: delay, claim: c, unstarted: c.hasTokens(), isDeferred: true}

@@ -133,12 +133,13 @@ type FetchReply struct {
 	Again    time.Duration // if not 0, the session must fetch again within this time, even if it wants no job
 	At       time.Time     // the time of the reply, by Redis's clock
 
-	heldBack HeldBack // see HeldBackOf
-	more     int64    // see MoreToRead and OutOfSight
-	standby  bool     // see IsStandby
+	heldBack HeldBack // why waiting jobs were not claimed
+	more     int64    // 1 if the next Fetch will search further (MoreToRead), 2 if it will not (OutOfSight)
+	standby  bool     // the field Again is only a fallback: see IsStandby
 }
 
-// moreExpired is explained at Fetch.ClearsExpired.
+// moreExpired is how many further expired jobs Redis may claim for each one that a result cancels: see
+// Fetch.ClearsExpired.
 const moreExpired = 8
 
 // MaxSettle is how many results a Fetch may carry.

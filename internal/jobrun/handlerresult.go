@@ -50,8 +50,9 @@ func Snooze(d time.Duration) error {
 	return &handlerResult{verb: jobdata.OutcomeSnooze, delay: max(d, 0), exact: true}
 }
 
-// SnoozeForTurn is like Snooze, for a job that has waited in vain for its turn: its handler of many jobs (see
-// call.go) is already running as many calls as it may. The job's history records this reason.
+// SnoozeForTurn is like Snooze, for a job that has waited in vain for its turn. A handler of many jobs (see
+// call.go) gets late retries and suspects in small calls, and is already running as many of these calls as it may.
+// The job's history records this reason.
 func SnoozeForTurn(d time.Duration) error {
 	return &handlerResult{verb: jobdata.OutcomeSnooze, delay: max(d, 0), exact: true, forTurn: true}
 }
@@ -91,7 +92,7 @@ func OutcomeOf(err error) (jobdata.Outcome, time.Duration) {
 
 // NoRoom returns the error of a handler that could not begin its work, because running jobs have used up a resource
 // of its node, such as file descriptors. The job returns to its queue and spends no attempt, even if it has only
-// one. The node logs why, and takes fewer jobs for a while.
+// one. The node logs the cause, and takes fewer jobs for a while.
 func NoRoom(why error) error {
 	return &handlerResult{verb: jobdata.OutcomeRelease, err: why, noRoom: true}
 }

@@ -20,12 +20,12 @@ import (
 // than the number of requests that a session can send during one poll.
 const PollAhead = 1 << 20
 
-// Poll is a long poll: a Fetch without results that waits in Redis until the queue has a job, or until the time
-// wait has passed. So an idle node gets its next job after one round trip, where WaitForJobs and Fetch take two.
+// Poll is a long poll: a Fetch without results that waits in Redis until the queue has a job, or until the duration
+// "wait" has passed. So an idle node gets its next job after one round trip, where WaitForJobs and Fetch take two.
 //
-// Poll blocks a connection of the Store passed as on. To cancel the poll, close that Store's client; the outcome of
-// the poll is then unknown. wait is in whole seconds, at least one, and must be shorter than the read timeout of
-// that client. A queue may have one poll at a time, in addition to its other requests.
+// Poll blocks a connection of the Store in the argument "on". To cancel the poll, close that Store's client; the
+// outcome of the poll is then unknown. The wait is in whole seconds, at least one, and must be shorter than the
+// read timeout of that client. A queue may have one poll at a time, in addition to its other requests.
 //
 // Poll returns the same errors as Fetch. jobdata.ErrOvertaken can also mean that Redis does not know this session
 // in the queue yet. The caller then sends a Fetch.
@@ -82,8 +82,8 @@ func (t *Sequence) skip(n int64) {
 	t.N = max(t.N, n)
 }
 
-// WaitForJobs is like store.Store.WaitForJobs, and blocks a connection of the Store passed as on. To end it early,
-// call EndWait. On a Redis Cluster, cancel ctx instead.
+// WaitForJobs is like store.Store.WaitForJobs, and blocks a connection of the Store in the argument "on". To end it
+// early, call EndWait. On a Redis Cluster, cancel ctx instead.
 func (s *Session) WaitForJobs(ctx context.Context, on *store.Store, queues []string, wait time.Duration) (string, error) {
 	return on.WaitForJobs(ctx, queues, wait, s.waitKey())
 }

@@ -69,19 +69,19 @@ func SettleResumed(ctx context.Context, c *store.Store, queue string, results []
 // IsSuspect reports whether the job was running during at least two crashes, and so may have caused them.
 func (c *Claim) IsSuspect() bool { return c.tries.IsSuspect() }
 
-// Stalled returns the Result for an attempt that ended in a crash. It assumes that the job ran alone
-// on its worker. See stall for when a crash spends an attempt.
+// Stalled returns a Result that records the attempt as a crash of a job that ran alone. Interrupted uses it for a
+// job that may run only once. Real crashes of pull workers go through Crashed.
 func (c *Claim) Stalled(node string, why error) *Result {
 	return stall(c, c.history(), node, false, why)
 }
 
-// spareCrashes is by how many a job's crashes may exceed its MaxAttempts. A job with 3 attempts is dead at its 8th
-// crash, even if it never ran alone and so was never proven to be the cause. internal/store/lua/reclaim.lua uses
-// the same number.
+// spareCrashes limits the crashes that spend no attempt: a job is dead once it has had MaxAttempts plus this many
+// crashes. A job with 3 attempts is dead at its 8th crash, even if it never ran alone and so was never proven to be
+// the cause. internal/store/lua/reclaim.lua uses the same number.
 const spareCrashes = 5
 
-// stall returns the result of an attempt that has ended in a crash. t is the job's history, and shared says that
-// its worker also held other jobs.
+// stall returns the result of an attempt that has ended in a crash. t is the job's history, and the argument
+// "shared" says that its worker also held other jobs.
 //
 // Suppose that a job with 5 attempts crashes twice. These crashes spend no attempt, because something else may have
 // caused them, but they make the job a suspect. If it then crashes a worker on which it ran alone, it is the cause.

@@ -32,13 +32,13 @@ type resuming struct {
 	used         bool            // the hash "saved" may contain an entry for the job
 	advanced     bool            // the attempt has saved a new value
 	advancedLate bool            // its last new value was saved after half of the timeout: see hasMissedMove
-	hasExtraTime bool            // see giveExtraTime
-	renews       bool            // see RenewAtSave
+	hasExtraTime bool            // the timeout was started again: see giveExtraTime
+	renews       bool            // each new value starts the timeout again: see RenewAtSave
 	renewedAt    time.Time       // only for the job of a pull worker: see RenewedAt
 	number       int64           // counts the attempt's saves, so that Redis can ignore a late or repeated save
 	seen         jobdata.Saved   // what Redis returned at the last read
 	sizes        map[string]int  // the sizes of the values that the attempt has saved: see checkRoom
-	hasRead      bool            // seen is set
+	hasRead      bool            // the field seen is set
 	written      map[string]bool // the names that the attempt has tried to save
 	answeredAt   time.Time       // when Redis last confirmed that the attempt still owns the job
 
@@ -50,9 +50,9 @@ type resuming struct {
 	listingUnstored sync.Mutex               // held by listUnstored
 
 	move       error                // set when the job must yield, so that no further Once starts
-	hasSkipped bool                 // a Once has returned move instead of calling its function
+	hasSkipped bool                 // a Once has returned the error in the field move instead of calling its function
 	wait       error                // the first error with which WaitFor has asked the handler to return
-	besideWait map[string]endedOnce // the calls of Once that ended after wait was set: see hiddenFailure
+	besideWait map[string]endedOnce // the calls of Once that ended after the field wait was set: see hiddenFailure
 	awaited    map[string]bool      // the names that the attempt has passed to WaitFor
 	warnings   map[string]bool      // the texts that warn has logged
 }
@@ -80,8 +80,9 @@ func (c *Claim) warn(text string) {
 // after the handler's context has ended.
 const saveCall, lastSaveCall = 5 * time.Second, time.Second
 
-// insist retries call until Redis answers or ctx ends, so that a short outage of Redis does not fail a long
-// job. After ctx has ended, insist makes one last call, so that a handler that is being stopped can still save.
+// insist repeats the given call until Redis answers or ctx ends, so that a short outage of Redis does not fail a
+// long job. After ctx has ended, insist makes one last call, so that a handler that is being stopped can still
+// save.
 //
 // The returned error is meant to be returned by the handler, and decides what happens to the job:
 //

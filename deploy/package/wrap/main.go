@@ -45,7 +45,7 @@ var platforms = []platform{
 type server struct {
 	platforms []platform
 	version   string
-	time      time.Time // of all files
+	time      time.Time // the modification time of all files in the packages
 	binaries  fs.FS
 	license   []byte
 }

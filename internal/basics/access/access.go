@@ -42,7 +42,7 @@ type ExpiredError struct {
 	Name string
 	At   time.Time
 
-	// Caller may still finish the jobs that it leased before LeasedBefore, but may do nothing else.
+	// The token's Caller may still finish the jobs that it leased before LeasedBefore, but may do nothing else.
 	Caller       *Caller
 	LeasedBefore time.Time
 }
@@ -71,7 +71,7 @@ type Options struct {
 type Guard struct {
 	open  bool
 	plain bool
-	user  func(*http.Request) Caller // see ForApplication
+	user  func(*http.Request) Caller // asks the application who sends a request; nil unless made by ForApplication
 
 	looks           *rate.Limiter // limits how often the file is checked
 	looksForUnknown *rate.Limiter // allows extra checks for an unknown token, so that a new token works at once
@@ -83,7 +83,7 @@ type Guard struct {
 
 	backdated sync.Map // Token.Hash -> time.Time: when an edit of the file made a valid token expire
 
-	sentPlain, sentExpired lastUses // for Report
+	sentPlain, sentExpired lastUses // the uses of tokens without TLS and after their expiry, for Report
 }
 
 // New reads the token file and returns a Guard. A missing file and an invalid line are errors, but an empty file is
@@ -115,9 +115,9 @@ func (g *Guard) IsMounted() bool { return g.user != nil }
 // current returns the tokens that are in the file, or were there less than LookEvery ago.
 func (g *Guard) current() []Token { return g.tokensWithin(g.looks) }
 
-// tokensWithin returns the tokens, after checking the file for changes if limit allows that. If the changed file
-// has invalid lines, it skips those lines and does not fall back to the old tokens, so that a typing error cannot
-// keep a revoked token valid.
+// tokensWithin returns the tokens, after checking the file for changes if the rate limiter allows that. If the
+// changed file has invalid lines, it skips those lines and does not fall back to the old tokens, so that a typing
+// error cannot keep a revoked token valid.
 func (g *Guard) tokensWithin(limit *rate.Limiter) []Token {
 	if g.file.path == "" {
 		return nil
@@ -176,8 +176,8 @@ func (g *Guard) On() bool { return g.open || g.IsMounted() || len(g.current()) >
 func (g *Guard) HasTokens() bool { return len(g.current()) > 0 }
 
 // Identify returns the caller of a request. A request with a token has only the rights of that token, even if it
-// would have needed no token. The exception is an open node without any tokens. It ignores the token, so that an
-// application runs unchanged against "kelpie dev".
+// would have needed no token. The exception is a node with Options.Open and without any tokens. It ignores the
+// token of a direct request over loopback, so that an application runs unchanged against "kelpie dev".
 func (g *Guard) Identify(r *http.Request) (*Caller, error) {
 	if g.IsMounted() {
 		c := g.user(r)

@@ -14,7 +14,7 @@ import (
 const (
 	maxReported = 20 // the most names in each list
 	expiresSoon = 14 * 24 * time.Hour
-	recentUse   = 5 * time.Minute // a use counts for this long
+	recentUse   = 5 * time.Minute // how long a token is reported after a use without TLS or after its expiry
 )
 
 // Report names the tokens that need an operator. nodestore.NodeInfo describes its fields. It contains no times of use,

@@ -15,6 +15,9 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/plaintext"
 )
 
+// A node can run a program for each job. If that program is a script with a wrong first line, every job fails with
+// an error that does not point to the cause. The checks here read the first line, and say what to correct.
+
 var errLineEndings = errors.New("the script has Windows line endings; convert it with dos2unix")
 
 // CheckScript returns the reason why an executable file cannot start, if its first line shows one. The
@@ -117,7 +120,8 @@ func isMissingFromPath(name, dir string, env []string) bool {
 	return false
 }
 
-// checkExecutable takes a relative path from dir, and never searches PATH.
+// checkExecutable returns an error unless path names an executable file. A relative path counts from dir. PATH is
+// never searched.
 func checkExecutable(path, dir string) error {
 	if !filepath.IsAbs(path) {
 		path = filepath.Join(dir, path)

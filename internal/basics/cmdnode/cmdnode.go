@@ -1,9 +1,10 @@
-// Package cmdnode tells a node that the kelpie command runs from a node inside an application. The
-// mark travels in the context of Run, so that node.Config needs no field that only the command sets.
+// Package cmdnode lets a node find out whether the kelpie command runs it, or an application. The command's mark
+// travels in the context of Run, so that node.Config needs no field that only the command sets.
 //
-// The two nodes differ only in their logs. The command has flags, and its log belongs to the node.
-// An application sets the fields of node.Config, and its log has more important things to say than
-// that a job has started.
+// The two sorts of nodes differ mainly in their logs. The command has flags, and its log belongs to the node. An
+// application sets the fields of node.Config, and its log has more important things to say than that a job has
+// started. Besides, only in an application does a checksum of the executable identify the release of the handlers
+// (see node/release.go).
 package cmdnode
 
 import (

@@ -8,12 +8,18 @@ import (
 	"strings"
 )
 
+// After a deploy, a handler can get payloads that another release of the program has written. Before the node
+// trusts or rejects such a payload, it needs to know what a Go type would make of it: which values the type would
+// drop, and which of its fields would stay unset. The code here finds that out from the type's Shape alone, so it
+// also works for the type of a release that no longer runs.
+
 // Check returns an error if a payload seems to have a renamed field: the type would drop a value of the payload,
-// and would also leave one of its own fields unset. writer is the mark of the payload. Check decodes the payload
-// only if another type has written it.
+// and would also leave one of its own fields unset. The argument "writer" is the Mark of the type that wrote the
+// payload. Check decodes the payload only if that was another type.
 //
-// A type that drops a value but gets all its fields takes only a part, and a type that drops nothing has only got
-// a new field. A field does not count as unset if it is a pointer, or if either type may omit it.
+// Either sign alone is harmless. A type that drops a value but gets all its fields reads only a part of the payload
+// on purpose. A type that drops nothing but leaves a field unset has merely gained a new field. A field does not
+// count as unset if it is a pointer, or if either type may omit it.
 func (t *Type) Check(writer Mark, payload []byte) error {
 	if writer == "" || writer == t.Mark || t.Shape.Is == isAnything {
 		return nil
@@ -36,11 +42,13 @@ func list(paths map[string]bool) string {
 	return strings.Join(quoted, " and ")
 }
 
-// CouldRead guesses whether a former release, whose type had the shape former, could read a payload on which the type
-// with the shape s has failed. If not, the payload was garbage before.
+// CouldRead guesses whether an earlier release could read a payload that the type with the shape s has failed to
+// read. The argument "former" is the shape of the earlier release's type. If the result is false, the payload was
+// already invalid before the deploy.
 //
-// Shapes do not know what a type with its own encoding accepts. But a payload with a mark was written by a type, so
-// it is no garbage. A payload without a mark is garbage if both shapes give each of its values the same Go type.
+// A shape does not say what a type with its own encoding accepts, so the rest is a guess. A payload with a Mark was
+// written from a Go type, and counts as valid. A payload without a Mark counts as invalid if it fits both shapes,
+// and both give each of its values the same Go type: the earlier type would then have failed in the same way.
 func (s *Shape) CouldRead(former *Shape, writer Mark, payload []byte) bool {
 	before := former.read(writer, payload)
 	if before.hasMisfit || (writer != "" && before.looksRenamed()) {
@@ -64,7 +72,7 @@ type reading struct {
 
 	hasMisfit      bool // a value has the wrong JSON type, or the payload is not JSON
 	dropped, unset map[string]bool
-	goTypes        map[string]string // see Shape.Go
+	goTypes        map[string]string // the Go type that would receive each value, as in Shape.Go
 }
 
 func (r *reading) looksRenamed() bool { return len(r.dropped) > 0 && len(r.unset) > 0 }

@@ -35,8 +35,8 @@ const (
 type Shape struct {
 	Is     string  `json:"is,omitempty"`
 	Go     string  `json:"go,omitempty"`     // the Go type of a number, or of a value with its own encoding
-	Fields []Field `json:"fields,omitempty"` // of an object
-	Item   *Shape  `json:"item,omitempty"`   // of a list or a map
+	Fields []Field `json:"fields,omitempty"` // the fields, if the value is an object
+	Item   *Shape  `json:"item,omitempty"`   // the shape of the items, if the value is a list or a map
 }
 
 // Field is a field of an object.
@@ -44,7 +44,7 @@ type Field struct {
 	Shape
 	Key       string `json:"key"`
 	IsOmitted bool   `json:"omitted,omitempty"` // the type does not always write the field
-	IsPointer bool   `json:"pointer,omitempty"` // so a handler can see that the field is missing
+	IsPointer bool   `json:"pointer,omitempty"` // the field is a pointer, so a handler can see that it is missing
 }
 
 // Type is what the package knows of a Go type.
@@ -68,7 +68,8 @@ func Of[T any]() *Type {
 	return described
 }
 
-// maxValues bounds the shape of a huge type, such as a generated one. What does not fit counts as anything.
+// maxValues bounds the shape of a huge type, such as a generated one. Further values get the shape that fits any
+// JSON.
 const maxValues = 2000
 
 type describer struct {

@@ -5,6 +5,9 @@ import (
 	"sync"
 )
 
+// Several nodes and relays in one process can log to the same file, usually stderr. They must share one queue, so
+// that their lines stay in order, and so that one Flush before the exit covers them all.
+
 var queues sync.Map // *os.File -> *Writer
 
 // ForFile returns the one queue that this process has for a file such as os.Stderr. The first call

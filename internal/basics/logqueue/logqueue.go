@@ -42,8 +42,8 @@ type Writer struct {
 	writeNow func(text []byte) (written int)
 
 	mu         sync.Mutex
-	waiting    []entry       // in order; the first ones stay here while they are being written
-	size       int           // of waiting, in bytes
+	waiting    []entry       // the unwritten lines in order; the first ones stay here while they are being written
+	size       int           // the total bytes of those lines
 	dropped    int           // lines that no notice counts yet
 	isBlocked  bool          // a line has waited too long, and the queue has not been empty since
 	hasGivenUp bool          // a Flush has waited in vain, and nothing has been written since

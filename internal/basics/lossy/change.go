@@ -9,6 +9,10 @@ import (
 	"unicode/utf8"
 )
 
+// Some types lose data in JSON only for certain values: an unexported field does no harm while it is empty, and an
+// integer in an interface loses digits only if it is huge. So the type alone does not decide. The search here walks
+// through one value, and names the first field whose data would not come back.
+
 // decodedTypes are those that encoding/json puts into an interface.
 var decodedTypes = []reflect.Type{
 	reflect.TypeFor[bool](), reflect.TypeFor[float64](), reflect.TypeFor[string](), reflect.TypeFor[[]any](), reflect.TypeFor[map[string]any](),

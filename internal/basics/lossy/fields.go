@@ -11,6 +11,10 @@ import (
 	"sync"
 )
 
+// encoding/json silently drops some fields of a struct, such as unexported fields and fields that share a name, and
+// has no call that lists them. The code here repeats its rules for choosing fields, so that the package can say
+// which field is lost and why. The answer is computed once for each type.
+
 // shape is what encoding/json does with the values of one type.
 type shape struct {
 	encodesItself        bool                 // the type decides itself what it stores

@@ -1,8 +1,8 @@
 // Package lossy finds values that do not come back from JSON as they were given.
 //
-// A value can lose data, as a struct with an unexported field does. It can also only change its form,
-// as an int in an interface does, which comes back as a float64. Inputs and signals pass Refuse, which
-// returns an error for a loss. Results and saved values pass Check, which only warns, because the work
+// A value can lose data, as a struct with an unexported field does. It can also only change its form, as an int in
+// an interface does, which comes back as a float64. The inputs of jobs and the values of signals go through Refuse,
+// which returns an error for a loss. Results and saved values go through Check, which only warns, because the work
 // that has made them is already done.
 package lossy
 
@@ -40,7 +40,7 @@ type state struct {
 
 var states sync.Map // key -> *state
 
-// Refuse returns an error if encoded, the JSON of v, has lost data. The error names the field and the
+// Refuse returns an error if the JSON of v, given as "encoded", has lost data. The error names the field and the
 // remedy. If v only changes its form, Refuse warns as Check does.
 func Refuse(use Use, name string, v any, encoded []byte) error {
 	s := stateIfDoubtful(use, v, encoded)
@@ -55,7 +55,7 @@ func Refuse(use Use, name string, v any, encoded []byte) error {
 	return nil
 }
 
-// Check logs a warning if encoded, the JSON of v, has lost or changed something. It warns once for each
+// Check logs a warning if the JSON of v, given as "encoded", has lost or changed something. It warns once for each
 // use and type, in the default logger of package slog.
 func Check(use Use, name string, v any, encoded []byte) {
 	s := stateIfDoubtful(use, v, encoded)

@@ -11,8 +11,8 @@ import (
 // way, and Kelpie delimits the output of a command over SSH in that way. Such a stream may be too large for memory,
 // and the mark may be split between two reads.
 
-// CopyUntil copies the bytes before the first mark from in to to, and consumes the mark. If the stream ends without
-// the mark, the error wraps io.ErrUnexpectedEOF.
+// CopyUntil copies the bytes before the first mark from the reader to the writer, and consumes the mark. If the
+// stream ends without the mark, the error wraps io.ErrUnexpectedEOF.
 func CopyUntil(to io.Writer, in *bufio.Reader, mark []byte) error {
 	for {
 		if _, err := in.Peek(len(mark)); err == io.EOF {

@@ -48,7 +48,7 @@ func HasTLS(conn net.Conn) bool {
 
 // Checkable lets go-redis see the socket below conn. Before go-redis uses an idle connection, it peeks at its
 // socket, and drops the connection if the server has closed it or sent anything. It skips that check for TLS, so
-// each connection that the server has closed would cost one call.
+// one call would fail on each connection that the server has closed.
 //
 // Use it only with RESP2. With RESP3, go-redis would wait for a message behind the bytes that TLS sends for itself.
 func Checkable(conn net.Conn) net.Conn {

@@ -44,7 +44,7 @@ var process struct {
 }
 
 // Supervisor returns the notifier of this process, or nil if the process has no supervisor. The first call removes
-// the supervisor's variables from the environment, and its log is the one that the notifier keeps.
+// the supervisor's variables from the environment. The notifier keeps the logger of that first call.
 func Supervisor(log zerolog.Logger) *Notifier {
 	process.once.Do(func() { process.notifier = newNotifier(log) })
 	return process.notifier

@@ -2,7 +2,9 @@ package weburl
 
 import "errors"
 
-// StatusError is an answer of a webhook's receiver that is no success.
+// StatusError is the error of a webhook whose receiver has answered with an HTTP status other than success. It
+// keeps the status, so that a caller can react to it: the notifier, for example, repeats a rejected message in a
+// simpler form after the status 400.
 type StatusError struct {
 	Status int
 	Text   string

@@ -11,17 +11,22 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// This file chooses the jobs that a pass (pass.go) handles, and reads them from the record.
+// A flow can have a million jobs, so a pass (one unit of the sweeper's work on a flow: see pass.go) handles only
+// some of them. This file chooses these jobs, and reads them from the flow's record. They are new jobs that must be
+// enqueued, "hinted" jobs whose end a queue has announced, and a page of the "scan", which is the periodic check of
+// all unfinished jobs. The pass then makes a "look": it asks the queues what has become of the jobs.
 //
 // Example: a batch of 2,000 jobs with 10 KB each waits for workers. A page of its scan reads the names of 500 jobs
 // without their payloads, because a look needs only ids. If the look finds 3 jobs missing, the pass reads these 3
 // payloads to enqueue the jobs again.
 
 // choose returns the jobs that this pass handles, in this order: a page of the jobs that no pass has taken yet, a
-// page of the scan, and the hinted jobs. It also sets p.unsent, p.scans and p.scanned. current is as in readJobs.
+// page of the scan, and the hinted jobs. It also sets p.unsent, p.scans and p.scanned. The result "current" is
+// false after an error, or if the record has changed since the pass read it.
 //
-// A scan that is due waits while there is a full page of new jobs. It also waits while an undo step is being
-// withdrawn, because the scan is what runs the failed jobs again after a retry.
+// A scan that is due waits while there is a full page of new jobs. It also waits while the jobs of an undo step are
+// being taken out of their queue (undo.go). After a retry it is the scan that runs the failed jobs again, and these
+// must not run at the same time as their undo.
 func (p *pass) choose(ctx context.Context) (jobs []flowrules.Job, current bool, err error) {
 	p.unsent = p.Unsent()
 	if p.full {
@@ -115,8 +120,8 @@ func (p *pass) readErrors(ctx context.Context, jobs []flowrules.Job) (current bo
 // readPayloads adds their payloads to the scanned jobs that need them after a look. A missing job needs its payload
 // to be enqueued. A job that has completed or was skipped needs it if its step keeps payloads for a rerun.
 //
-// found has the answers for the first jobs. readPayloads returns how many of these jobs can be decided, which is
-// fewer if their payloads exceed 1 MiB, the read fails, or the record has changed.
+// The slice "found" contains the look's answers for the first jobs. readPayloads returns how many of these jobs can
+// be decided, which is fewer if their payloads exceed 1 MiB, the read fails, or the record has changed.
 func (p *pass) readPayloads(ctx context.Context, jobs []flowrules.Job, found []flowrules.Found) int {
 	var places []int
 	var numbers []flowrules.Number

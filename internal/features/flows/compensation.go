@@ -15,8 +15,9 @@ import (
 // retry now could ship the order while it is being refunded, so RunningCompensation returns "refund", and
 // Flow.Retry returns an error.
 
-// behind returns, for the name of each step, whether fits is true for any step that it waits for, directly or
-// through other steps. One loop is enough, because a step can wait only for steps that are defined before it.
+// behind returns, for the name of each step, whether the function "fits" is true for any step that it waits for,
+// directly or through other steps. One loop is enough, because a step can wait only for steps that are defined
+// before it.
 func behind(steps []StepInfo, fits func(StepInfo) bool) map[string]bool {
 	all, fitting := map[string]bool{}, map[string]bool{}
 	for _, s := range steps {

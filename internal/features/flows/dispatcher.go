@@ -22,10 +22,11 @@ import (
 // share the remaining 255 slots meanwhile. If the passes of a flow always fail, that flow is set aside for a
 // while, so that it does not keep the flows behind it from their turn.
 
-// If crowd different flows have had a pass within crowdWindow, the dispatcher starts passes in waves, with a pause
-// before a wave that is not full. Passes that start together share their calls (share.go), so a step then begins
-// a little later, and costs Redis a fraction. The pause grows with the crowd, because Redis's load matters more then:
-// it is 10 ms for up to 40 flows, 25 ms for 100 flows, and 40 ms for 160 flows or more.
+// If 16 different flows (the constant crowd) have had a pass within 50 ms (crowdWindow), the dispatcher starts
+// passes in waves, with a pause before a wave that is not full. Passes that start together share their calls
+// (share.go), so a step then begins a little later, but causes far less work for Redis. The pause grows with the
+// number of flows, because Redis's load matters more then: it is 10 ms for up to 40 flows, 25 ms for 100 flows, and
+// 40 ms for 160 flows or more.
 const (
 	crowd             = 16
 	crowdWindow       = 50 * time.Millisecond
@@ -159,8 +160,8 @@ func (d *dispatcher) readBy(t time.Time) {
 	}
 }
 
-// readDue reads a page of the key "due", fills d.due with the flows whose time has come, and plans the next
-// read. found reports whether the key contains any flow, due or not.
+// readDue reads a page of the key "due", fills d.due with the flows whose time has come, and plans the next read.
+// The result "found" says whether the key contains any flow, due or not.
 //
 // With Sentinels, the reply normally needs no confirmation, because each pass checks again whether its flow is
 // due. After a failed pass, readDue does ask for confirmation. While Redis can confirm nothing, this read then

@@ -72,9 +72,9 @@
 //     late or repeated enqueue finds the id taken.
 //   - A cancel reserves the id of each missing job, because a sweeper that has not seen the cancel may still
 //     enqueue that job. A cancelled flow ends only after a complete scan, so that no id is left out.
-//   - Hints can be lost. The watch and the scan find the end of every job without them.
-//   - With Sentinels, all calls are confirmed, except the reads of hints and the search for due flows. A look
-//     can change jobs, so it must not rely on a record that a failover can undo.
+//   - Hints can be lost. The scan and the watch (see Sleep below) find the end of every job without them.
+//   - With Sentinels, all calls are confirmed, except the reads of hints, the search for due flows and the reads of
+//     the watch. A look can change jobs, so it must not rely on a record that a failover can undo.
 //   - A completion is recorded for ever, in one save with its result and the jobs that it added.
 //
 // If the Redis of a queue loses writes, its jobs can run again. The first recorded completion counts.

@@ -56,8 +56,8 @@ func (e *StepError) Unwrap() error { return e.Err }
 // chunkJobs is the largest number of jobs that one call of a Draft sends.
 const chunkJobs = 1000
 
-// Draft is a flow before its start. It sends the jobs in chunks, so its memory is bounded. Nothing
-// runs before Start.
+// Draft is a flow before its start. It sends the jobs in chunks, so its memory is bounded. Nothing runs before
+// Start or Commit.
 type Draft struct {
 	client  *queue.Client
 	flow    record
@@ -324,7 +324,7 @@ func (d *Draft) commitAt(ctx context.Context, now time.Time, tolerance time.Dura
 	// Advance ends a flow that consists of empty batches at once. But flowstart.lua stores every flow as running,
 	// and only a pass of the sweeper ends a flow.
 	f.State, f.FinishedAt = Running, 0
-	f.Scan.At = f.StartedAt + 1000  // for a sweeper of release 1.9: see PlanFirstScan
+	f.Scan.At = f.StartedAt + 1000  // a sweeper of release 1.9 scans then; later ones replan in PlanFirstScan
 	plan, _ := json.Marshal(f.Plan) // cannot fail for numbers and strings
 	status, _ := json.Marshal(f.Status)
 	last := lastCall{total: strconv.Itoa(d.jobs), plan: string(plan), status: string(status), queues: strings.Join(f.queues(), " ")}
@@ -347,8 +347,9 @@ func (r *record) queues() []string {
 	return slices.Sorted(maps.Keys(names))
 }
 
-// prepare returns Redis's time. It runs before the first chunk, because the sweeper must also learn of an upload that is
-// never completed, and before the last chunk.
+// prepare returns Redis's time. It runs before the first chunk, because the sweeper must also learn of an upload
+// that is never completed. Commit calls it before the last chunk too, unless Commit has guessed Redis's time
+// correctly.
 func (d *Draft) prepare(ctx context.Context) (time.Time, error) {
 	s := d.flow.store
 	now, err := store.RepeatRead(ctx, s, func() (time.Time, error) { return s.PrepareFlow(ctx) })

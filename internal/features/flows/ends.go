@@ -14,9 +14,9 @@ import (
 )
 
 // This file lets the sweeper notice within milliseconds that a job of a flow has ended. Each queue announces the
-// ends of its jobs in a Redis stream. The endReader reads these streams and sorts the job ids by flow. Such an
-// id is a "hint": it tells a pass (pass.go) which job to check. A lost hint only causes a delay, because the
-// watch and the scans find every end too.
+// ends of its jobs in a Redis stream. The endReader reads these streams and sorts the job ids by flow. Such an id
+// is a "hint": it tells a pass (pass.go) which job to check. A lost hint only causes a delay, because two periodic
+// checks find every end too: the "scan" of all unfinished jobs of a flow, and the "watch" (watch.go).
 //
 // Example: 1,200 jobs of flow A end, and then one job of flow B. Flows take turns, and a turn takes at most a
 // page of 500 hints. So A gets a pass with 500 hints and goes to the back of the line, B gets its pass, and A
@@ -24,7 +24,7 @@ import (
 
 const (
 	// maxHints limits the hints in memory. At this number the reader pauses, and further ends wait in their
-	// streams. postpone uses the same number to limit the flows whose hints it sets aside.
+	// streams. The method postpone uses the same number to limit the flows whose hints it sets aside.
 	maxHints = 20_000
 	// readFor is the longest time for which a read of the streams blocks. It is short because such a read cannot
 	// be interrupted: a sweeper that stops leading must wait for it, and so must the first flow in a queue whose

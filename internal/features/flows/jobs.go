@@ -74,7 +74,7 @@ type noStep string
 func (s noStep) Error() string { return fmt.Sprintf("no step %q", jobdata.Shorten(string(s), 120)) }
 func (noStep) Unwrap() error   { return jobdata.ErrNoJob }
 
-// span returns the numbers of a step's jobs, beginning at the index from. It returns at most a page and one
+// span returns the numbers of a step's jobs, beginning at the index in "from". It returns at most a page and one
 // more, so that the caller can tell whether another page follows and where it begins.
 func (r *record) span(step, from int) (numbers []flowrules.Number) {
 	for i := from; i < r.Status.Steps[step].Jobs && len(numbers) <= flowrules.PageJobs; i++ {

@@ -19,8 +19,9 @@ import (
 const (
 	// tidyEvery is the pause between two rounds of tidy.
 	tidyEvery = 5 * time.Second
-	// forgetSetback is how long a flow's failures are remembered after the last one. It is longer than a scan of
-	// the largest flow takes. The scan repeats a failed call, so a lasting fault fails again within this time.
+	// forgetSetback is how long a flow's failures are remembered after the last one. It is longer than a scan (the
+	// periodic check of all unfinished jobs) of the largest flow takes. The scan repeats a failed call, so a
+	// lasting fault fails again within this time.
 	forgetSetback = 5 * time.Minute
 )
 

@@ -48,8 +48,8 @@ func (f *Flow) AdvancedAt() time.Time {
 	return time.UnixMilli(at).UTC()
 }
 
-// OldestRunning returns a page of the running flows, the oldest first. Pass 0 as after for the first page,
-// and then the returned next, which is 0 on the last page.
+// OldestRunning returns a page of the running flows, the oldest first. The argument "after" is 0 for the first
+// page, and then the result "next" of the previous call, which is 0 on the last page.
 func OldestRunning(ctx context.Context, c *queue.Client, after int64, limit int) (page []*Flow, next int64, err error) {
 	s := store.Of(c)
 	reply, err := s.Redis.ZRangeArgsWithScores(ctx, redis.ZRangeArgs{
@@ -112,8 +112,8 @@ type OpenJob struct {
 	ID   string
 }
 
-// FirstOpen returns the first unfinished jobs of each running step of the given flows, in one round trip. most
-// is the limit for each step.
+// FirstOpen returns the first unfinished jobs of each running step of the given flows, in one round trip. The
+// argument "most" is the limit for each step.
 //
 // The key "open" lists all jobs that have not completed, including failed jobs. So FirstOpen reads as many more
 // jobs as the step has failures, up to a page, and drops those that the key "failures" lists. It can therefore

@@ -21,9 +21,9 @@ import (
 // A as inputs. The start of B is lost, and then a job of A must run again. That job waits in the group behind
 // B's orphan, while the orphan waits for A. Neither would ever end, so the sweeper cancels the orphan.
 
-// findOrphans returns the steps that might never start again, and that have an orphan as the first job (the
-// head) of their group. It runs before the save, and cancelOrphans runs after it. The successful save proves
-// that no other sweeper has started these steps meanwhile, so their jobs really are orphans.
+// findOrphans returns the steps that might never start again, and that have an orphan as the first job (the head)
+// of their group. It runs before the pass (pass.go) saves the record, and cancelOrphans runs after that save. The
+// successful save proves that no other sweeper has started these steps meanwhile, so their jobs really are orphans.
 func (p *pass) findOrphans(ctx context.Context) (steps []int) {
 	// Wait for a pass that ends a scan and finds nothing new. Until then, the flow may still be reading the ends
 	// that it has lost, and those may start the step again.

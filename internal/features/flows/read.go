@@ -10,8 +10,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// This file contains the first read of a pass (pass.go). The jobs that the pass then needs are often in memory
-// already: see recall.go.
+// A pass (pass.go) must begin with the flow's current record, because a client or another sweeper may have changed
+// it since the last pass. This file makes that first read. It also translates the pass's "hints", which are the ids
+// of jobs that may have ended, into the numbers by which the record knows its jobs. The jobs that the pass then
+// needs are often in memory already: see recall.go.
 
 // read begins a pass with one round trip. It reads the flow's record, Redis's time, and whether the flow is due.
 // It also turns the hints, which are job ids, into job numbers in p.hinted.

@@ -38,8 +38,8 @@ func (p *pass) jobsOf(ctx context.Context, numbers []flowrules.Number) (jobs []f
 	return jobs, true, nil
 }
 
-// readWithLikelyJobs is readJobs. If it reads only a few jobs, it also reads the jobs that the flow will probably
-// need next, and adds all of them to p.known.
+// readWithLikelyJobs returns the same as readJobs. If it reads only a few jobs, it also reads the jobs that the
+// flow will probably need next, and adds all of them to p.known.
 func (p *pass) readWithLikelyJobs(ctx context.Context, numbers []flowrules.Number) (jobs []flowrules.Job, current bool, err error) {
 	if len(numbers) > maxSharedJobs {
 		return p.readJobs(ctx, numbers)

@@ -77,8 +77,8 @@ func readRecord(ctx context.Context, s *store.Store, uid string) (*record, error
 // readJobs reads the jobs with the given numbers, in that order. It stops after about 1 MiB, so it may return
 // only the first jobs.
 //
-// current reports whether the record in Redis still has the revision of r. If so, each requested job must exist,
-// and a missing entry means that the flow is damaged. If not, the flow may have been changed or deleted
+// The result "current" says whether the record in Redis still has the revision of r. If so, each requested job must
+// exist, and a missing entry means that the flow is damaged. If not, the flow may have been changed or deleted
 // meanwhile, and the list simply ends at the first missing entry.
 func (r *record) readJobs(ctx context.Context, numbers []flowrules.Number) (jobs []flowrules.Job, current bool, err error) {
 	if len(numbers) == 0 {
@@ -157,7 +157,8 @@ func parseJob(n flowrules.Number, entry, failure string) (flowrules.Job, bool) {
 }
 
 // parseFailure parses a job's value in the key "errors": the round in which the job failed, a space and the error.
-// The value is "" for a job without an error.
+// The round is the time of the flow's last retry before the failure, or 0. The value is "" for a job without an
+// error.
 func parseFailure(value string) (round int64, text string) {
 	digits, text, _ := strings.Cut(value, " ")
 	if text == "" {

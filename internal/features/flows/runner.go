@@ -28,18 +28,18 @@ import (
 const (
 	// passesAtOnce is how many passes run at the same time, and so how many can share a call (share.go).
 	passesAtOnce = 256
-	// largeAtOnce is how many of them may work on large flows, whose calls need a connection each. The limit is
-	// largeIfConfirmed if the client confirms replies, as it does with Sentinels. Each call then takes longer, and
-	// concurrent calls share a connection.
+	// largeAtOnce is how many of these passes may work on large flows, whose calls need a connection each. If the
+	// client waits until a replica has confirmed each reply, as it does with Sentinels, the limit is
+	// largeIfConfirmed instead. Each call then takes longer, and concurrent calls share a connection.
 	largeAtOnce      = 8
 	largeIfConfirmed = 64
 
-	// Connections is the most connections to Redis that a Runner uses: those for concurrent passes, and one
-	// that reads the ends of jobs.
+	// Connections is the size of the connection pool that a node gives to its Runner: one connection for each pass
+	// of a large flow, and one that reads the ends of jobs.
 	Connections = largeAtOnce + 1
 
 	scanRate     = 20_000                 // how many unchanged jobs all scans together may check in a second: see pace
-	callTimeout  = 3 * time.Second        // for a call to a queue
+	callTimeout  = 3 * time.Second        // the timeout of a call to a queue
 	retryEvery   = time.Second            // the pause after a failure, and the longest pause between two reads of "due"
 	retryAtLeast = 10 * time.Second       // the pause after a failed pass if other flows are due all the time
 	probeEvery   = 250 * time.Millisecond // the pause between two probes of a queue that does not answer
@@ -62,7 +62,7 @@ type Runner struct {
 	queues   registry
 	full     sync.Map // the queues that have refused jobs for lack of memory
 	setbacks setbacks
-	inDoubt  atomic.Bool // calls may have been lost without an error, so the watch must check all flows
+	inDoubt  atomic.Bool // calls may have been lost without an error, so the watch (watch.go) must check all flows
 
 	mu         sync.Mutex       // guards all below
 	running    bool             // Run was called, so scans are paced and unreachable queues are probed

@@ -14,10 +14,11 @@ import (
 // This file lets the passes (pass.go) of different flows share their calls to Redis. A round trip and the start of a
 // script cost Redis much more than the one job that a pass of a small flow handles.
 //
-// Example: the jobs of 50 flows end together, and the dispatcher starts 50 passes. Each pass stops at its read until
-// the others have got there too, and one pipeline then reads the 50 records. In the same way, one look asks the queue
-// about the 50 jobs, one script saves the 50 flows, and one call enqueues the next 50 jobs. A pass that runs alone
-// waits for nobody. Each pass still makes its own calls in their order, and gets its own results.
+// Example: the jobs of 50 flows end together, and the dispatcher starts 50 passes. Each pass stops at its read
+// until the others have got there too, and one pipeline then reads the 50 records. In the same way, one call (the
+// "look") asks the queue about the 50 jobs, one script saves the 50 flows, and one call enqueues the next 50 jobs.
+// A pass that runs alone waits for nobody. Each pass still makes its own calls in their order, and gets its own
+// results.
 
 const (
 	// gatherFor is how long a call waits for the next pass to join it. It matters only if a pass is slow, for example
@@ -114,8 +115,8 @@ func (g *gatherer) release(kind callKind) {
 	close(call.ready)
 }
 
-// share adds part to the open call of its kind, and returns when that call has been made. Only the first pass of a
-// call runs its function send, which gets the parts of all passes and must store the results in them.
+// share adds a pass's part to the open call of its kind, and returns when that call has been made. Only the first
+// pass of a call runs its function "send", which gets the parts of all passes and must store the results in them.
 func share[Part any](g *gatherer, kind callKind, adds load, part *Part, send func([]*Part)) {
 	g.mu.Lock()
 	call, joins := g.open[kind]
@@ -163,9 +164,10 @@ type pipelinePart struct {
 	now  *redis.TimeCmd
 }
 
-// sharePipeline sends the commands that add puts into a pipeline, together with the commands of other passes. It returns the
-// first error of these commands, so a damaged flow does not affect the others. For the stage readingRecord it
-// also returns Redis's time. bytes is about how large the replies are.
+// sharePipeline sends the commands that the function "add" puts into a pipeline, together with the commands of
+// other passes. It returns the first error of the caller's own commands, so a damaged flow does not affect the
+// others. For the stage readingRecord it also returns Redis's time. The argument "bytes" estimates how large the
+// replies are.
 func (r *Runner) sharePipeline(ctx context.Context, at stage, bytes int, add func(store.Pipe)) (now time.Time, err error) {
 	own := &pipelinePart{add: add}
 	share(&r.calls, callKind{stage: at}, load{bytes: bytes}, own, func(parts []*pipelinePart) {

@@ -10,8 +10,9 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// This file lets a flow "sleep" while it only waits for its jobs. A flow that is awake gets a scan (a check of all
-// its unfinished jobs against their queues) at least once a minute, which is wasted work while nothing happens.
+// This file lets a flow "sleep" while it only waits for its jobs. A running flow that is awake gets a scan (a check
+// of all its unfinished jobs against their queues) at least once a minute, which is wasted work while nothing
+// happens.
 //
 // Example: a pass enqueues the only job of a step, and plans the next scan for 12 hours later. When the job ends,
 // its queue announces the end, and the flow gets its next pass. Such an announcement can be lost, so the watch
@@ -20,8 +21,9 @@ import (
 // planSleep decides whether the flow may sleep. It must run after advance and takeStarted, because it replaces the
 // time of the next scan. jobs are the jobs of this pass.
 //
-// If the flow has steps that need scans, it can still sleep while all its jobs are delayed. To find that out, a
-// plain page of the scan adds its delayed jobs to a count, and any other pass resets that count.
+// Some steps need scans while their jobs wait for a worker, such as an ordered step with several unfinished jobs. A
+// flow with such a step can still sleep while all its jobs are delayed. To find that out, a pass that only checks a
+// page of the scan adds its delayed jobs to a count, and any other pass resets that count.
 func (p *pass) planSleep(ctx context.Context, jobs []flowrules.Job) {
 	p.chooseWatched(jobs)
 	if p.full || p.failure != nil || p.runner.ends.isRefused.Load() {

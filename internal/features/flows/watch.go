@@ -15,9 +15,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// This file contains the watch, which finds the sleeping flows (sleep.go) that wait for a job in vain. It walks
-// over all running flows, and checks one job of each running step. That costs much less than scans, because the
-// watch only reads, and 1,000 flows share each round trip.
+// This file contains the watch, a periodic check that finds the flows that wait for a job in vain. A flow that only
+// waits for its jobs "sleeps" (sleep.go): it gets no scan, which is the check of all its unfinished jobs. So it
+// would not notice a lost job, or a lost announcement of a job's end. The watch walks over all running flows, and
+// checks one job of each running step of the sleeping ones. That costs much less than scans, because the watch only
+// reads, and 1,000 flows share each round trip.
 //
 // Example: the sweeper saves the start of the step "publish", and is killed before it enqueues the step's job. The
 // next sweeper begins with a walk, finds that the queue lacks the job, and asks for a scan of the flow. The scan
@@ -29,8 +31,8 @@ const (
 	watchGap   = 3 * time.Second  // the least time between the starts of two walks, however often Redis fails
 	watchTick  = time.Second      // between two checks for a failover
 
-	// smallPayloads is up to how many bytes of payloads in a flow it is cheaper to read its watched jobs together
-	// with other jobs than to ask for each job whether it exists.
+	// smallPayloads is a limit on the bytes of all payloads in a flow. Up to this size, one command that reads many
+	// watched jobs is cheaper than a command for each job that only asks whether it exists.
 	smallPayloads = 4 << 10
 	// membersForACommand is how many members of a sorted set Redis returns for the cost of one command.
 	membersForACommand = 10
@@ -88,8 +90,9 @@ func (r *Runner) masters(ctx context.Context) (texts []string, err error) {
 	return texts, err
 }
 
-// Walk checks all running flows once, and calls needsScan for each flow that must get a pass with ScanHint. inDoubt
-// means that any call may have been lost. Each flow then needs a scan, unless all its unfinished jobs are watched.
+// Walk checks all running flows once, and calls needsScan for each flow that must get a pass with ScanHint. The
+// argument inDoubt means that any call may have been lost. Each flow then needs a scan, unless it sleeps and all
+// its unfinished jobs are watched.
 func (r *Runner) Walk(ctx context.Context, inDoubt bool, needsScan func(uid string)) error {
 	for after := int64(0); ; {
 		page, err := r.store.Redis.ZRangeByScoreWithScores(ctx, r.store.Keys.Flow("", "running"), &redis.ZRangeBy{

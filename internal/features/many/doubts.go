@@ -35,9 +35,10 @@ func identities[In any](jobs []*queue.Job[In]) []identity {
 	return all
 }
 
-// inDoubt returns the jobs whose outcome is ambiguous, as indexes into before. before and after are the slice
-// before and after the call, and the indexes in each may refer to either. A job is not in doubt if both
-// readings give it the same error. isEmpty reports whether an element of the slice is nil after the call.
+// inDoubt returns the jobs whose outcome is ambiguous, as indexes into "before". The arguments "before" and "after"
+// are the slice before and after the call, and the indexes in the handler's errors ("each") may refer to either. A
+// job is not in doubt if both readings give it the same error. isEmpty reports whether an element of the slice is
+// nil after the call.
 func inDoubt(each jobrun.JobErrors, before, after []identity, isEmpty func(index int) bool) (found []int) {
 	if len(before) == 1 || slices.Equal(before, after) {
 		return nil

@@ -1,9 +1,9 @@
 // Package many gives several jobs to one call of a user's handler, for work that is cheap only together, such
 // as the rows of one INSERT. See docs/guides/many.md.
 //
-// Each job stays an ordinary attempt, with its own worker slot, timeout, middleware and outcome. The goroutine
-// of the job adds the job to a list, and waits until the call for that list has returned. So neither Redis nor
-// the code that fetches jobs needs to know about calls.
+// Each job stays an ordinary attempt, with its own worker slot, timeout, middleware and outcome. The goroutine of
+// the job adds the job to a list, and waits until the call for that list has returned. So neither Redis nor the
+// code that fetches jobs needs to know about calls.
 package many
 
 import (
@@ -25,8 +25,9 @@ import (
 // and the call starts. If only 30 join, the call starts after 50 ms with 31 jobs. The next job begins a new
 // list, which fills while the call runs.
 //
-// call.go makes the call, turns.go limits the calls of retried jobs, and doubts.go handles a handler that
-// reorders its jobs.
+// call.go makes the call, and doubts.go handles a handler that reorders its jobs. Some jobs, such as retries in
+// their last two attempts, get small calls. Each such call needs a "turn", which is a permit that limits how many
+// of them run at a time (turns.go).
 
 const (
 	maxSize   = 1000
@@ -54,7 +55,7 @@ type Options struct {
 	Size func(first *jobrun.Claim) int // returns the size of the list that this job begins
 	Wait time.Duration                 // how long a list waits for more jobs
 
-	Turns func(*jobrun.Claim) int // optional: how many calls of retried jobs run at a time
+	Turns func(*jobrun.Claim) int // optional: returns how many calls that need a turn may run at a time
 
 	// Values returns the parent of a call's context. A job's context cannot be the parent, because middleware
 	// may have put the tenant or the span of that one job into it.

@@ -11,7 +11,8 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 )
 
-// This file limits how many calls of retried jobs run at a time.
+// This file limits how many small calls run at a time. A job gets a small call if it is a retry in one of its last
+// two attempts, or if it is suspected of crashing the process.
 //
 // Suppose that one bad job fails a call of 100 jobs, which have three attempts each. Their second attempts make
 // ten calls of 10, and one of those calls fails. Ten last attempts follow, each in a call of its own, so only

@@ -26,13 +26,13 @@ const (
 	// Never is what Queue.Due returns while there is no reason to ask Redis.
 	Never = time.Hour
 
-	otherKindsPause = 100 * time.Millisecond // after a request that found only kinds that the polls do not want
-	readOnPause     = 10 * time.Millisecond  // the same, if the next request will search further in the queue
+	otherKindsPause = 100 * time.Millisecond // the pause after a request that found only kinds that no poll wants
+	readOnPause     = 10 * time.Millisecond  // that pause, if the next request will search further in the queue
 	lookTimeout     = 10 * time.Second       // the longest time that a look waits for Redis
 	readOnFor       = lookTimeout / 2        // how long a look keeps asking while Redis skips jobs of other kinds
 	lastLookTimeout = 2 * time.Second        // extra time for a poll whose wait is over; clients allow 3 s
 	remembered      = time.Minute            // how long a kind counts as wanted after the last poll for it
-	maxKinds        = 1000                   // remembered for each queue; further kinds count as "all kinds"
+	maxKinds        = 1000                   // the most kinds remembered for a queue; further ones count as "all kinds"
 )
 
 // Board holds the open polls of a node. It does no I/O. The zero value is ready to use. All methods of a Board, and
@@ -41,7 +41,7 @@ type Board struct {
 	mu     sync.Mutex
 	polls  map[*poll]bool
 	closed bool
-	barred map[string]int // the workers that hold a suspect, and get no second one
+	barred map[string]int // the workers that get no further suspect for now: see suspects.go
 
 	leasesMu sync.Mutex // a separate lock, because Deliver holds mu when a lease begins
 	leases   map[string]leaseCount
@@ -52,7 +52,7 @@ type Queue struct {
 	board    *Board
 	name     string
 	changed  func()
-	groups   []*group // the first one is served next
+	groups   []*group // the polls, by what they ask for; the first group is served next
 	mayHave  bool     // there may be waiting jobs in Redis
 	holds    bool     // the last reply reported jobs that are held back, and the reason
 	needSlot bool     // the last reply left jobs behind that need a free slot, and cannot be prefetched
@@ -74,7 +74,7 @@ type group struct {
 type poll struct {
 	Request
 	look     bool // the poll ends when each of its queues has answered once
-	readsOn  bool // the last answer does not count, because Redis was still skipping other kinds
+	readsOn  bool // the last answer does not count, because Redis stopped while it skipped jobs of other kinds
 	isLate   bool // its wait is over, and it has become a look
 	began    time.Time
 	reserved bool // an offer is asking Redis for it
@@ -99,8 +99,11 @@ func (b *Board) NewQueue(name string, changed func()) *Queue {
 }
 
 // Poll waits for jobs from one of the queues, and returns them. It returns no jobs when r.Wait is over or ctx has
-// ended. Even with a short wait, it asks each queue at least once. A worker that only prefetches, and has no free
-// slot, does not wait. Poll can take up to lastLookTimeout longer than r.Wait: see beginLastLook.
+// ended. Even with a short wait, it asks each queue before it gives up. A worker that only prefetches, and has no
+// free slot, does not wait.
+//
+// If Redis is slow, Poll takes longer than r.Wait: by up to 2 s for the queues that have not answered yet (see
+// beginLastLook). With a wait under one second, the first look can add up to 10 s more.
 func (b *Board) Poll(ctx context.Context, r Request, queues []*Queue) ([]*jobrun.Claim, error) {
 	if r.Kinds = slices.Compact(slices.Sorted(slices.Values(r.Kinds))); len(r.Kinds) == 0 {
 		r.Kinds = []string{jobdata.AnyKind}
@@ -118,7 +121,7 @@ func (b *Board) Poll(ctx context.Context, r Request, queues []*Queue) ([]*jobrun
 	return b.wait(ctx, &poll{Request: r}, queues, r.Wait)
 }
 
-// filter returns the queues for which keep is true. It holds mu.
+// filter returns the queues for which the function "keep" is true. It locks mu itself.
 func (b *Board) filter(queues []*Queue, keep func(*Queue) bool) []*Queue {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -7,6 +7,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 )
 
+// A pull worker can define options for each of its kinds, such as a timeout, and sends them with each request for
+// jobs. The node needs them to decide which jobs the worker may prefetch. A Python worker also names the module of
+// each task, so that the node does not give it the jobs of another service's function with the same name.
+
 // Definition is what a worker defines for one kind.
 type Definition struct {
 	jobrun.Definition
@@ -20,8 +24,9 @@ type Definition struct {
 // Metadata passes through flows, schedules, outboxes and nodes of release 1.9, which would refuse a new field.
 const taskKey = "kelpie.task"
 
-// ModuleOf returns the module of the Python task through which a job was enqueued, or "". A mark with another
-// kind does not count: an operator has changed the kind, or a handler has copied its metadata to a new job.
+// ModuleOf returns the module of the Python task through which a job was enqueued, or "". If the task in the
+// metadata does not have the name of the job's kind, it does not count: an operator has changed the kind, or a
+// handler has copied its metadata to a new job.
 func ModuleOf(kind string, meta jobdata.Meta) string {
 	module, name, _ := strings.Cut(meta.Get(taskKey), ".")
 	if name != kind {

@@ -33,8 +33,9 @@ type Offer struct {
 	Suspects jobrun.Room // room for one suspect at most
 	Taker    string      // the worker that would get the suspect
 
-	// Rest returns how long to pause after a reply that found only kinds that the polls do not want. alone is the
-	// pause that suits a single node. The caller may replace Rest before Deliver. Rest must not call the board.
+	// Rest returns how long to pause after a reply that found only kinds that the polls do not want. Its argument
+	// is the pause that would suit a single node. The caller may replace Rest before Deliver. Rest must not call
+	// the board.
 	Rest func(alone time.Duration) time.Duration
 
 	taker *poll
@@ -44,8 +45,8 @@ type Offer struct {
 	ahead []*poll // the polls that may get jobs ahead; a subset of polls
 }
 
-// Offer reserves polls for one request of up to most jobs. It serves the groups of polls in turn, and returns nil
-// if no request is due.
+// Offer reserves polls for one request, which asks for no more jobs than the argument "most". It serves the groups
+// of polls in turn, and returns nil if no request is due.
 func (q *Queue) Offer(now time.Time, most int) *Offer {
 	q.board.mu.Lock()
 	defer q.board.mu.Unlock()
@@ -146,8 +147,8 @@ func (o *Offer) Deliver(reply *jobrun.FetchReply, claims []*jobrun.Claim, start 
 	return left
 }
 
-// answer ends the polls that have received jobs, and the looks that all their queues have answered. It also decides
-// when the group may ask again. The caller holds mu.
+// answer ends the polls that have received jobs, and the looks (polls that only ask each queue once: see board.go)
+// that all their queues have answered. It also decides when the group may ask again. The caller holds mu.
 func (o *Offer) answer(reply *jobrun.FetchReply) {
 	q, b, waiting := o.queue, o.queue.board, jobrun.HeldBackOf(reply)
 	onlyForSlots := len(reply.Claims) <= o.Want && (len(reply.Claims) > 0 || o.Want == 0)

@@ -23,9 +23,9 @@ import (
 
 // These limits keep the description of a node small.
 const (
-	maxListed       = 1000     // workers
-	maxListedQueues = 100      // of a worker
-	maxListedKinds  = 50       // of a worker
+	maxListed       = 1000     // the most workers
+	maxListedQueues = 100      // the most queues of one worker
+	maxListedKinds  = 50       // the most kinds of one worker
 	maxListBytes    = 64 << 10 // for the queues and kinds of all workers; further workers are listed with one queue
 )
 
@@ -60,7 +60,7 @@ type listed struct {
 	moreKinds int
 	agent     cronqueue.Description
 
-	polls    int // that are open
+	polls    int // how many of its polls are open
 	calledAt time.Time
 	until    time.Time // the worker stays listed at least until then
 }
@@ -105,7 +105,8 @@ func (r *Roster) Poll(p Request) (end func(hasLeft bool)) {
 	}
 	if p.Agent != nil {
 		w.agent = *p.Agent
-		// An agent's first polls have no id yet.
+		// An agent's first polls have no id yet, so they have made an entry of their own. Clear the faults of that
+		// entry, because this poll reports the current number.
 		if before := r.workers[identity{name: p.Worker}]; before != nil && before != w {
 			before.agent.Faults = 0
 		}

@@ -7,7 +7,12 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 )
 
-// Bar gives the polls of a worker no suspect until lift is called.
+// A suspect is a job that was running during two crashes, and may be their cause. A pull worker usually runs
+// several jobs at once, so its crash alone does not show which job is to blame. The code here helps to find out. It
+// keeps a worker that holds a suspect from getting a second one, and it records whether a job had its worker to
+// itself.
+
+// Bar keeps suspects away from the polls of a worker, until the returned function is called.
 func (b *Board) Bar(worker string) (lift func()) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -36,9 +41,9 @@ func (o *Offer) chooseTaker() {
 // leaseCount counts the leases of one worker, since it last had none.
 type leaseCount struct{ open, begun int }
 
-// Track notes that a worker holds a job until end is called. end reports whether the worker has
-// held another job at any time meanwhile, so that a crash cannot be charged to this job. Further calls repeat
-// that answer. A board knows only the leases of its own node.
+// Track notes that a worker holds a job, until the returned function is called. That function reports whether the
+// worker has held another job at any time meanwhile, in which case a crash cannot be charged to this job. Further
+// calls repeat that answer. A board knows only the leases of its own node.
 func (b *Board) Track(worker string) (end func() (shared bool)) {
 	b.leasesMu.Lock()
 	defer b.leasesMu.Unlock()

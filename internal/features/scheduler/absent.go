@@ -30,7 +30,8 @@ const longestAbsence = 24 * time.Hour
 type nodeFiles map[string]schedulestore.NodeFile
 
 // noteFiles brings s.apps.files up to date with the live nodes, and stores a change in Redis for the next sweeper.
-// It reads the sets of all these files, so that declaredByAbsentNodes needs no call.
+// It reads the set (the list of declared schedules) of each of these files, so that declaredByAbsentNodes needs no
+// call.
 func (s *Scheduler) noteFiles(ctx context.Context, nodes []nodestore.NodeInfo) (err error) {
 	a := &s.apps
 	if a.files == nil {
@@ -93,8 +94,9 @@ func (known nodeFiles) split(nodes []nodestore.NodeInfo) (live, absent nodeFiles
 	return live, absent
 }
 
-// noteDepartures sets Left in the files whose nodes were live at the last look. Redis knows when their sessions
-// ended, even if no sweeper ran then. A node that Redis has forgotten has been gone for over a day, and is dropped.
+// noteDepartures sets the field Left in the files whose nodes were still live when noteFiles last ran. Redis knows
+// when their sessions ended, even if no sweeper ran then. A node that Redis has forgotten has been gone for over a
+// day, and is dropped.
 func (s *Scheduler) noteDepartures(ctx context.Context, absent nodeFiles) error {
 	isNew := func(f schedulestore.NodeFile) bool { return f.Left == 0 }
 	if !slices.ContainsFunc(slices.Collect(maps.Values(absent)), isNew) {

@@ -223,9 +223,9 @@ func (c change) act() store.DeclaredChange {
 	return ChangeBy(c.by, store.ActionSetSchedule, c.Queue, c.Name, c.Cron)
 }
 
-// plan returns the changes that make the stored schedules of one app match its deciders, removals first. final
-// is false if more changes can follow although the deciders stay the same, so that deploy must plan again: a
-// set could not be read yet, or a removal was put off.
+// plan returns the changes that make the stored schedules of one app match its deciders, removals first. The result
+// "final" is false if more changes can follow although the deciders stay the same, so that deploy must plan again:
+// a set could not be read yet, or a removal was put off.
 //
 // A named app loses an undeclared schedule at once. In the default app, the schedule goes on if an absent node
 // has declared it. Otherwise Judge decides, and unless its verdict is Keep, plan stops the schedule from firing.

@@ -21,7 +21,8 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// This file runs missed ticks at the request of an operator.
+// This file runs missed ticks at the request of an operator. A schedule records each series of ticks that got no
+// run, which is called a gap.
 //
 // Suppose that a daily report has missed Monday, Tuesday and Wednesday. RunMissed stores three jobs, each due at
 // its own tick. They are in an ordered group, so Tuesday's job starts only when Monday's job has ended, however

@@ -52,7 +52,7 @@ const (
 
 // Counters are the numbers for metrics. Successive Schedulers can share them.
 type Counters struct {
-	Fired, Missed, Skipped atomic.Int64 // ticks
+	Fired, Missed, Skipped atomic.Int64 // the numbers of ticks with each outcome
 	LastMissed             atomic.Int64 // when a tick was last given up, in Unix seconds
 	Active                 atomic.Int64 // schedules that are neither paused nor broken
 	Overdue                atomic.Int64 // time.Duration since the oldest tick that is not handled
@@ -241,7 +241,7 @@ func (s *Scheduler) readLastTicks(ctx context.Context, entries []*entry) {
 			f.Last = entries[i].last
 		}
 		entries[i].setLast(f.Last)
-		entries[i].mustWait = false // restart looks again, because a run by hand ends the wait
+		entries[i].mustWait = false // Scheduler.restart must decide anew, because a run by hand ends the wait
 	}
 }
 

@@ -184,7 +184,7 @@ func (c *command) status(cmd *cobra.Command, _ []string) error {
 	for _, warning := range total.Warnings {
 		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", warning)
 	}
-	switch err := errors.Join(failed...); { // the joined error has the exit code and the hint of the first
+	switch err := errors.Join(failed...); { // the joined error has the exit code and the hint of the first error
 	case !c.json:
 		return cmp.Or(printStatus(cmd, rows, total), err)
 	case err != nil:

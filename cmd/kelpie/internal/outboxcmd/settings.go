@@ -28,8 +28,8 @@ import (
 type Settings struct {
 	urls     urlsFlag
 	table    string
-	Poll     time.Duration // 0: the default of the relay
-	Replicas *int          // nil: 0
+	Poll     time.Duration // the pause between two reads of an empty outbox; 0 for the relay's default
+	Replicas *int          // how many replicas must have a job before its row is deleted; nil means 0
 }
 
 // AddFlags adds the flags of a node.

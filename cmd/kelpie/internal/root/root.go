@@ -233,7 +233,7 @@ func completeValue(f *pflag.Flag, typed string, words []string) ([]string, cobra
 	return cli.Map(matches, func(word string) string { return head + word }), directive
 }
 
-// matching returns the words that begin with typed and are not among taken.
+// matching returns the words that begin with the text in "typed", apart from the words in "taken".
 func matching(words, taken []string, typed string) ([]string, cobra.ShellCompDirective) {
 	words = slices.DeleteFunc(slices.Clone(words), func(w string) bool {
 		return !strings.HasPrefix(w, typed) || slices.Contains(taken, w)

@@ -151,7 +151,8 @@ func (f *newFlags) addOnHosts(cmd *cobra.Command, made tokenView) error {
 	}
 	var printed strings.Builder
 	lines := []string{"KELPIE_TOKEN=" + made.Token}
-	// Only the three machines know the other variables.
+	// Only a host of the setup on three machines knows the API's address and certificate authority. For any other
+	// host, only the token is printed.
 	if r.operator.Call(cmd.Context(), r.hosts[0].Name, &printed, scripts.PrintVariables, r.hosts.Scheme()) == nil {
 		isForHTTP := regexp.MustCompile(`(?m)^KELPIE_(API|CA)=.*`)
 		lines = append(isForHTTP.FindAllString(printed.String(), -1), lines...)

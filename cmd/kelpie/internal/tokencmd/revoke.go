@@ -84,8 +84,9 @@ func (f *revokeFlags) run(cmd *cobra.Command, args []string) error {
 	return r.failed(repeat)
 }
 
-// revokeOn revokes the matching tokens on one group of hosts. which is a name, an id or the token itself. due lists
-// the tokens found in earlier groups, and is returned with this group's tokens added.
+// revokeOn revokes the matching tokens on one group of hosts. The argument "which" is a name, an id or the token
+// itself. The list "due" contains the tokens found in earlier groups, and is returned with this group's tokens
+// added.
 func (f *revokeFlags) revokeOn(cmd *cobra.Command, group *reached, which string, due []listed) ([]listed, error) {
 	found := slices.DeleteFunc(group.tokens(), func(t listed) bool { return t.Name != which && t.ID != which && t.hash != access.HashOf(which) })
 	known := len(due)

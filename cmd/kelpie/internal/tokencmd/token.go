@@ -73,8 +73,8 @@ type reached struct {
 	failures error // the errors of the hosts that have dropped out
 }
 
-// reach reads the tokens of the hosts, or of the file. It fails if no host answers, and otherwise keeps the errors
-// in failures. The caller must call close.
+// reach reads the tokens of the hosts, or of the file. It fails if no host answers. Otherwise it keeps the errors
+// of single hosts in the field failures. The caller must call the result's method close.
 func (p *place) reach(cmd *cobra.Command) (*reached, error) {
 	return p.reachInGroups(cmd, func(*reached) error { return nil })
 }
@@ -82,8 +82,8 @@ func (p *place) reach(cmd *cobra.Command) (*reached, error) {
 // lateAfter is how long a group of hosts that have answered waits for one more.
 const lateAfter = 2 * time.Second
 
-// reachInGroups is like reach, and calls do for each group of hosts that answer at about the same time. So a frozen
-// host does not hold up the work on the others.
+// reachInGroups is like reach, and calls the function "do" for each group of hosts that answer at about the same
+// time. So a frozen host does not hold up the work on the others.
 func (p *place) reachInGroups(cmd *cobra.Command, do func(group *reached) error) (*reached, error) {
 	switch usesHosts, err := p.usesHosts(cmd); {
 	case err != nil:
@@ -184,7 +184,7 @@ func (r *reached) change(ctx context.Context, call ...string) {
 	r.keep(func(h plan.Host) error { return hosts.Explain(h.Name, r.operator.Call(ctx, h.Name, nil, call...)) })
 }
 
-// keep calls try for all hosts concurrently, and keeps only the hosts for which it succeeds.
+// keep calls the function "try" for all hosts concurrently, and keeps only the hosts for which it succeeds.
 func (r *reached) keep(try func(plan.Host) error) {
 	failures := make([]error, len(r.hosts))
 	var tries sync.WaitGroup
