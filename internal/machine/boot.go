@@ -52,7 +52,7 @@ type boot struct {
 
 	failoverUntil time.Duration // the uptime at which allowFailover ends
 	restsSince    time.Duration // the uptime at which makeRoom was first called, or 0
-	comparing     streak        // how long this machine has been comparing its files
+	comparing     streak        // measures how long this machine has been comparing its files
 	lastingWait   health.Wait   // set for good once an answer has shown that this copy must not serve
 }
 

@@ -15,9 +15,9 @@ import (
 	"github.com/kelpiehq/kelpie/internal/rules/outage"
 )
 
-// Everything in this package is started through one command line, "kelpie-redis COMMAND". The systemd units use it
-// to run Redis, the Sentinel and the keeper, the installer to prepare a machine, and an operator for redis-cli or a
-// backup. kelpie-redis is a short script that runs "kelpie machines redis", which calls Run.
+// The programs of this package are started through one command line, "kelpie-redis COMMAND". The systemd units use
+// it to run Redis, the Sentinel and the keeper, the installer to prepare a machine, and an operator for redis-cli
+// or a backup. kelpie-redis is a short script that runs "kelpie machines redis", which calls Run.
 
 const help = `Usage: kelpie-redis COMMAND
 

@@ -16,8 +16,9 @@ import (
 const (
 	giveWayEvery   = time.Hour        // a slow master is stopped at most this often
 	wrongRoleAfter = 15 * time.Second // how long Redis may keep a wrong role before it is stopped
-	rewriteEvery   = 30 * time.Second // the least time between two rewrites that the keeper starts
-	idleCPU        = 10               // percent; a Redis that uses less CPU is not slow from its own work
+	// rewriteEvery is the least time between two rewrites of the append-only file that the keeper starts.
+	rewriteEvery = 30 * time.Second
+	idleCPU      = 10 // percent; a Redis that uses less CPU is not slow from its own work
 )
 
 // observation is all that the keeper knows at one moment.

@@ -18,16 +18,18 @@ import (
 // make room. So the keeper acts before the disks are full:
 //
 //   - It reports a disk as short if the free room is less than twice the used memory plus 512 MB.
-//   - It limits the size of a running rewrite, so that the rewrite fails instead of Redis.
+//   - Redis now and then rewrites its append-only file into a new, compact one (a "rewrite"). While the disk is
+//     short, the keeper limits the size of that new file, so that the rewrite fails instead of Redis.
 //   - If two disks have less than 256 MB free, it applies the "brake": it sets the master's maxmemory to a tiny
 //     value, so that Redis refuses new jobs as if it were full. Existing jobs can still run and be purged.
 //
 // The decisions are in decide.go. The code here measures the disk, and carries them out.
 
 const (
-	brakeBelow = 256 << 20 // bytes free
-	// releaseAbove is only a little more, because a purge may free little, and the end of a rewrite may
-	// brake for a moment.
+	brakeBelow = 256 << 20 // the brake is applied below this many free bytes
+	// The brake is released at releaseAbove free bytes. That is only a little more than brakeBelow, for two
+	// reasons. A purge of jobs may free little room. And the end of a rewrite, when the old and the new file both
+	// exist, may apply the brake for a moment, which must then end by itself.
 	releaseAbove = 320 << 20
 	spareRoom    = 64 << 20 // what a rewrite must leave free
 )
@@ -202,8 +204,9 @@ func (h *host) operatorsMaxmemory() string {
 	return strings.Fields(h.memorySettings())[1]
 }
 
-// afterKeeper is run by systemd when the keeper has ended, for whatever reason. It deletes the keeper's file of
-// facts, and releases the brake, which nobody else would do.
+// afterKeeper is run by systemd when the keeper has ended, for whatever reason. It deletes the file in which the
+// keeper publishes the health of the machines, because that file would go stale. And it releases the brake, which
+// nobody else would do.
 func (h *host) afterKeeper(ctx context.Context) error {
 	h.report("delete the facts", remove(health.File()))
 	own := h.link(h.self, redisPort, 2*askTimeout)

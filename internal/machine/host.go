@@ -29,7 +29,7 @@ const (
 	redisPort    = "6379"
 	sentinelPort = "26379"
 
-	tick = 500 * time.Millisecond // how often the loops of this package check on things
+	tick = 500 * time.Millisecond // the usual pause between two rounds of a loop in this package
 )
 
 // host describes the machine on which this process runs.
@@ -105,7 +105,7 @@ func number(text string) int64 {
 	return n
 }
 
-// uptime returns the time of the kernel's monotonic clock, by which this package measures all waits. That clock
+// uptime returns the time of the kernel's monotonic clock, by which this package measures its waits. That clock
 // never jumps, and all processes of the machine share it, so its times can be stored in notes.
 func uptime() time.Duration {
 	var t unix.Timespec

@@ -18,9 +18,9 @@ import (
 // main loop. Twice a second it gathers an observation (look), makes the facts available to other programs
 // (publish), and carries out what decide.go concludes from them (act).
 
-// keeper looks after one machine. Everything that can hang has a goroutine of its own, so that it cannot block the
-// main loop: each Sentinel, each other Redis, the disk, and the reading of the files. These goroutines leave their
-// findings in shared (see watch.go).
+// keeper looks after one machine. The activities that are most likely to hang have goroutines of their own, so that
+// they cannot block the main loop: the questions to each Sentinel and each other Redis, the test of the disk, and
+// the reading of the append-only files. These goroutines leave their findings in the struct "shared" (watch.go).
 type keeper struct {
 	*host
 	shared
@@ -28,7 +28,7 @@ type keeper struct {
 
 	// Only the main loop uses these fields.
 	runID        string // of the Redis process; it changes with each restart
-	redisPID     int64  // of that run
+	redisPID     int64  // of that process
 	meter        paceMeter
 	wrongRole    streak
 	lastRewrite  time.Duration

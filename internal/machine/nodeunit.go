@@ -8,11 +8,14 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
 
+// A node that crashes at each start, for example because of a wrong setting, may never register in Redis, so
+// nothing in Redis shows its trouble. But systemd counts the restarts of its unit. The keeper reads that count, and
+// reports a node that keeps crashing with the other facts of its machine.
+
 // calmAfter is how long a node that kept crashing must run before its trouble ends.
 const calmAfter = 2 * time.Minute
 
-// watchNodeUnit asks systemd about the machine's own node. Redis cannot tell that a node keeps crashing, because
-// such a node may never register there.
+// watchNodeUnit asks systemd about the machine's own node every 3 seconds.
 func (k *keeper) watchNodeUnit(ctx context.Context) {
 	const every = 3 * time.Second
 	var history restartHistory

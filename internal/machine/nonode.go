@@ -17,12 +17,14 @@ import (
 	"github.com/kelpiehq/kelpie/internal/rules/outage"
 )
 
-// This file lets the keepers send a notification when no node is left to send one. They take turns by the rule of
-// package outage, and exchange their notes in their posts.
+// Notifications are sent by nodes, so nobody would hear that all nodes are gone. In that case the keepers send one.
+// Package outage chooses which keeper does so, and the keepers exchange its notes through the Sentinels
+// (sentinels.go).
 //
-// A keeper has two signs that a node runs. While Redis works, some node renews the lease of the watcher for
-// problems. While Redis is down, the nodes report that themselves, and still answer HTTP requests. A node that
-// keeps crashing shows both signs now and then, so a sign counts only when it has lasted for 10 seconds.
+// A keeper has two signs that a node runs. While Redis works, one node (the "watcher" of package notifier) looks
+// for problems to report, and keeps renewing a lease for that role. While Redis is down, the nodes report that
+// themselves, and still answer HTTP requests. A node that keeps crashing shows both signs now and then, so a sign
+// counts only when it has lasted for 10 seconds.
 
 const (
 	// NotifyFile is the path of the file with a keeper's Notify.
@@ -91,7 +93,8 @@ func (n *nodeSigns) seeAnswer(address string, answers bool, now time.Duration) b
 	return n.answering[address].add(answers, now) >= steadyFor
 }
 
-// watchNodes reads its file at each look, so that "kelpie machines apply" need not restart the keeper.
+// watchNodes looks for a running node each second, and sends the alert or the all-clear when it is due. It reads
+// NotifyFile each time, so that "kelpie machines apply" need not restart the keeper.
 func (k *keeper) watchNodes(ctx context.Context) {
 	own := k.link(k.self, redisPort, askTimeout)
 	defer own.close()
@@ -101,7 +104,8 @@ func (k *keeper) watchNodes(ctx context.Context) {
 	for sleep(ctx, time.Second) {
 		to := ReadNotify(filepath.Join(k.etc, notifyName))
 		if to.URL == "" {
-			alarm = outage.NewAlarm(true, saved) // it draws no ticket, so the other keepers do not wait for it
+			// A new alarm has no turn to send, so the other keepers do not wait for this one.
+			alarm = outage.NewAlarm(true, saved)
 			k.locked(func() { k.outage = "" })
 			continue
 		}

@@ -24,8 +24,8 @@ const (
 	factsTTL   = 30
 )
 
-// storeFacts runs until ctx ends. It writes a stamp each second if this machine is the master, and the facts every
-// 3 seconds if this keeper is the one chosen for that.
+// storeFacts runs until ctx ends. It writes a stamp each second if this machine is the master and syncs each write
+// ("appendfsync always"). It writes the facts every 3 seconds if this keeper is the one chosen for that.
 func (k *keeper) storeFacts(ctx context.Context) {
 	servers := k.links(redisPort, ownTimeout)
 	defer servers.close()

@@ -90,6 +90,7 @@ type definition struct {
 	run    func(context.Context, *round) ([]outcome, error)
 }
 
+// catalogue lists the measures of "kelpie bench". The boolean in each row says whether a warm-up comes first.
 var catalogue = []definition{
 	{About{"limit", "what this Redis does at most: PING one by one, and a script of three writes from 50 connections, plain and 16 at a time"}, true, limit},
 	{About{"enqueue-single", "one caller that enqueues one by one"}, true, enqueueSingle},

@@ -31,7 +31,7 @@ type Options struct {
 	Measures []string `json:"measures"` // names from Catalogue, in the order in which to run them; default all
 	Runs     int      `json:"runs"`     // runs of each measure, not counting a warm-up; default 3
 
-	Jobs      int `json:"jobs"`      // jobs in enqueue*, drain and each state of memory; default 100,000
+	Jobs      int `json:"jobs"`      // jobs in enqueue* (a tenth in enqueue-single), drain and memory; default 100,000
 	Payload   int `json:"payload"`   // bytes of each job, at least MinPayload; default 200
 	Workers   int `json:"workers"`   // slots of each process in drain, divided among its nodes; default 100
 	Processes int `json:"processes"` // child processes in drain; 0 runs the nodes in this process
@@ -84,6 +84,7 @@ type size struct {
 	standard, least, most int
 }
 
+// sizes lists the numeric fields. Each entry has the name, the field, the default, the least and the largest value.
 func (o *Options) sizes() []size {
 	return []size{
 		{"runs", &o.Runs, 3, 1, 1000}, {"jobs", &o.Jobs, 100_000, 1, 50_000_000}, {"payload", &o.Payload, 200, MinPayload, queue.DefaultMaxPayload},

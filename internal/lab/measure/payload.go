@@ -8,10 +8,10 @@ import (
 	"strconv"
 )
 
-// Each payload of a bench begins with the number of its job, so that the ledger can tell which jobs have reached a
-// handler. Reading that number must cost almost nothing, or the bench would measure its own bookkeeping. So a
-// payload is normally the number in 8 bytes, followed by padding. For drain-json, trickle and other job systems it
-// is a JSON object whose first field is the number.
+// Each payload of a bench begins with the number of its job, so that the ledger (ledger.go) can tell which jobs
+// have reached a handler. Reading that number must cost almost nothing, or the bench would measure its own
+// bookkeeping. So a payload is normally the number in 8 bytes, followed by padding. For the measures "drain-json"
+// and "trickle", and for other job systems, it is a JSON object whose first field is the number.
 
 // mail is the struct into which the handlers of drain-json decode their payload.
 type mail struct {

@@ -214,9 +214,8 @@ func sameHost(address string) bool {
 	return host == "localhost" || err == nil && ip.IsLoopback()
 }
 
-// Sweep removes all keys of a prefix, 1,000 keys at a time. It repeats this until it
-// finds none, because commands of a killed process may still arrive. It returns the
-// number of removed keys.
+// Sweep removes all keys of a prefix, about 1,000 keys at a time. It repeats this up to 10 times until it finds
+// none, because commands of a killed process may still arrive. It returns the number of removed keys.
 func Sweep(ctx context.Context, rdb store.Conn, prefix string) (gone int64, err error) {
 	for range 10 {
 		before := gone

@@ -73,7 +73,7 @@ type Measure struct {
 	Name    string `json:"name"`    // its name in Catalogue
 	Variant string `json:"variant"` // which of several figures this is, such as "waiting"; else ""
 	Label   string `json:"label"`   // for people, with what was varied: "drain, 1 process, 100 workers"
-	Unit    string `json:"unit"`    // jobs/s, ms, bytes/job, calls/s
+	Unit    string `json:"unit"`    // such as jobs/s, ms or bytes/job
 	Better  string `json:"better"`  // Higher or Lower
 
 	Runs   []float64 `json:"runs"` // one value for each run

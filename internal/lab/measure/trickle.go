@@ -16,8 +16,8 @@ import (
 // on each job.
 
 const (
-	producers  = 10                    // the average time between two jobs of a producer
-	trickleGap = 50 * time.Millisecond // between two jobs of a producer, on average
+	producers  = 10                    // how many child processes enqueue jobs
+	trickleGap = 50 * time.Millisecond // the average time between two jobs of a producer
 )
 
 // trickle measures what a job costs Redis when jobs arrive one by one from many processes.

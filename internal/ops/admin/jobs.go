@@ -100,7 +100,8 @@ type Batch struct {
 	action   JobAction
 	entries  []store.AuditEntry
 	spread   *bulkstore.Spread
-	aside    map[string]map[string]string // by queue and id: the groups of strict jobs
+	// aside holds, by queue and id, the group of each strict job that must be changed last (strict.go).
+	aside    map[string]map[string]string
 	undo     *bulkstore.UndoJobs
 	isSingle bool // the batch gets only one job
 }

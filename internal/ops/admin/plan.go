@@ -29,7 +29,7 @@ const briefEntries = 20
 // Plan is an action on the jobs that match a filter.
 type Plan struct {
 	Action JobAction
-	Filter queue.Filter        // its Limit is for all parts together
+	Filter queue.Filter        // its field Limit applies to all parts together
 	IDs    map[string][]string // by queue: only these jobs; a queue without an entry is not limited by id
 	Parts  []Part
 	Words  string // the filter, for the audit log

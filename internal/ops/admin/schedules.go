@@ -15,7 +15,12 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// RunMissedTicks is scheduler.RunMissed. All its jobs share one entry in the audit log.
+// Two actions on schedules consist of many changes: making up for the ticks that a schedule has missed, and pausing
+// a crontab entry that runs on many hosts. Either can fail halfway, so both also return what they have done so far.
+// The simple actions on schedules are in actions.go.
+
+// RunMissedTicks starts jobs for the ticks that a schedule has missed, with scheduler.RunMissed. All these jobs
+// share one entry in the audit log.
 func (o Operator) RunMissedTicks(ctx context.Context, name string, within scheduler.TickRange) (scheduler.CatchUp, error) {
 	done, err := scheduler.RunMissed(ctx, o.Client, name, within)
 	if len(done.Runs) == 0 {

@@ -11,7 +11,8 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/netio"
 )
 
-// This file helps to check the addresses that a user has written, before a node starts.
+// A wrong gossip address, or a port that is taken, would otherwise show only when the node starts. The helpers here
+// let the checks of a configuration find such mistakes beforehand, and word the errors.
 
 // SplitAdvertise reads HOST or HOST:PORT.
 func SplitAdvertise(s string) (host, port string) {

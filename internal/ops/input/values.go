@@ -111,7 +111,7 @@ func uniqueFor(s string) (time.Duration, error) {
 	return d, err
 }
 
-// Group reads the name of a group. It refuses an empty name, for the same reason as uniqueKey.
+// Group reads the name of a group. It refuses an empty name, which is most often a variable that was not set.
 func Group(s string) (string, error) { return s, Rule(jobdata.CheckGroup(s)) }
 
 // Rate reads a rate such as 50/s, or 0 for none.

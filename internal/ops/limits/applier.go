@@ -18,14 +18,15 @@ import (
 )
 
 // Each node that declares limits calls Applier.Step at its start and then at intervals, because a rollout or a loss
-// of data in Redis can leave the queues with other limits. Most steps are cheap: they compare the app's stamp and a
-// sample of its queues with the node's own limits. If they differ, the node lists the live nodes to learn whether
-// its limits should win (decide), and then writes them (deploy). The package comment in set.go gives the rules.
+// of data in Redis can leave the queues with other limits. Most steps are cheap: they compare the app's stamp,
+// which is a hash of the limits that were written last, and a sample of its queues with the node's own limits. If
+// they differ, the node lists the live nodes to learn whether its limits should win (decide), and then writes them
+// (deploy). The package comment in set.go gives the rules.
 
 const (
 	checkEvery  = 5 * time.Second
 	checkQueues = 10                     // how many queues a check samples, to notice a master that has lost its data
-	waitPerNode = 200 * time.Millisecond // so all nodes together list the nodes at most 5 times a second
+	waitPerNode = 200 * time.Millisecond // so that all nodes together normally list the nodes at most 5 times a second
 	againSoon   = 100 * time.Millisecond
 	afterError  = time.Second
 

@@ -15,14 +15,15 @@ import (
 )
 
 // Before a node writes limits, it must work out what each queue should contain. That depends on more than its own
-// file: another app may own a setting, files without an app are merged, and the removal of a limit may have to
-// wait. A plan gathers these facts and computes the changes for each queue. applier.go writes them.
+// configuration file: another app may own a setting, the files that name no app are merged, and the removal of a
+// limit may have to wait. A plan gathers these facts and computes the changes for each queue. applier.go writes
+// them.
 
 // plan is what a node should put in force.
 type plan struct {
 	owners   []string // the names under which the node's app is stored
 	limits   Set
-	stamp    string
+	stamp    string // the hash of the field limits
 	all      apps
 	nodes    []nodestore.NodeInfo         // all live nodes
 	unnamed  []nodestore.NodeInfo         // the nodes without an app, whose limits are merged; the newest first

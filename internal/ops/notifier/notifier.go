@@ -5,9 +5,10 @@
 // and compares the overview with what was already reported. This lease is separate from the sweeper's lock, so
 // that the sweeper's node needs no setting, and so that a missing sweeper is reported too.
 //
-// The jobs have their own queue, whose problems are never reported. Each node with the setting leases these
-// jobs as a pull worker does, so busy workers do not delay them. A job does not contain the URL, which is a
-// secret. The node that runs the job takes the URL from its own setting.
+// The jobs have their own queue, whose problems are never reported. A node with the setting leases these jobs as a
+// pull worker does, so busy workers do not delay them. (If the setting names a kind, only a node with a handler for
+// that kind does so.) A job does not contain the URL, which is a secret. The node that runs the job takes the URL
+// from its own setting.
 //
 // Jobs need Redis and a node. For an outage of either, see outage.go. For the loss of everything, see alive.go.
 package notifier
@@ -36,14 +37,14 @@ import (
 // refuses the first as a duplicate, and accepts the second.
 
 const (
-	// Queue has the jobs of all notifications.
+	// Queue is the queue that holds the jobs of the notifications.
 	Queue = "kelpie.notify"
 	// urlKind is the kind of the jobs for a URL.
 	urlKind = "kelpie.notify"
 
-	interval = 2 * time.Second  // between two steps of the watcher
+	interval = 2 * time.Second  // the pause between two steps of the watcher
 	lease    = 10 * time.Second // how long a silent watcher keeps its role
-	timeout  = time.Minute      // of one attempt to deliver a message
+	timeout  = time.Minute      // the time limit of one attempt to deliver a message
 )
 
 // jobOptions make a failing delivery retry for over an hour. The retention keeps the id of a delivered message
@@ -111,7 +112,7 @@ type watcher struct {
 	client    *queue.Client
 	id        string
 	target    Target
-	dashboard string // its URL, or ""
+	dashboard string // the URL of the dashboard, or ""
 	lease     time.Duration
 	look      func() *overview.Snapshot
 
@@ -119,11 +120,12 @@ type watcher struct {
 	record   record
 	history  history
 
-	failedEnqueues int // in a row, each right after Redis had renewed the lease
+	failedEnqueues int // how many enqueues in a row have failed, each right after Redis had renewed the lease
 }
 
-// postDirectlyAfter is the number of failed enqueues after which a URL gets the messages without a job. Redis then
-// answers but refuses jobs, as after a change of its ACL, and nobody would hear of that otherwise.
+// postDirectlyAfter is the number of failed enqueues after which the watcher posts the messages to the URL itself,
+// instead of enqueueing them. Redis then answers but refuses jobs, as after a change of its ACL, and nobody would
+// hear of that otherwise.
 const postDirectlyAfter = 2
 
 // step renews the lease, and reports what has changed since the last step. It does nothing more if another node

@@ -16,16 +16,22 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// This file has the messages about outages, which the watcher cannot see, because it needs Redis and a node.
-// Package outage decides which process sends them, and repeats an attempt that has failed.
+// An ordinary notification is a job, so it needs both Redis and a running node, and cannot report that one of them
+// is gone. This file words the alerts for these two outages, and the all-clears that say that they have ended. They
+// go to the URL by a direct HTTP POST. Only the all-clear of Redis is a job, because Redis is back by then.
+//
+// The nodes report an outage of Redis, and the keepers of the three machines report that no node runs. Package
+// outage lets these processes take turns, so that normally only one sends each message, and repeats an attempt that
+// has failed.
 
-// The keys of these messages. No problem of the overview has them.
+// These are the problem keys of the two outages. No problem of the overview uses them.
 const (
 	keyNoRedis = "no-redis"
 	keyNoNode  = "no-node"
 )
 
-// directTimeout limits a request that is no job. It is short, because other processes wait for their turn meanwhile.
+// directTimeout limits a direct HTTP request, which is made without a job. It is short, because while one process
+// tries to post an alert, the others wait for the result before they try.
 const directTimeout = 15 * time.Second
 
 // PostNoRedis posts to the URL t that a node has not reached Redis since r.Since. peers is the number of other
@@ -44,10 +50,10 @@ func (t Target) PostNoRedis(ctx context.Context, namespace, node string, peers i
 }
 
 // EnqueueRedisIsBack enqueues the all-clear of an outage of Redis, as a job of the given kind. Nodes that do not
-// hear each other all call it at about the same time, so the job is unique for a minute. The next outage cannot
-// end that soon.
+// hear each other all call it at about the same time, so the job is unique for a minute. That does not suppress the
+// all-clear of the next outage, because an outage is reported only if it lasts for a minute.
 //
-// c must be a client for notifications only: see Watch.
+// c must be used only for notifications, because EnqueueRedisIsBack makes c store jobs even on a full Redis.
 func EnqueueRedisIsBack(ctx context.Context, c *queue.Client, kind string, r outage.Report) error {
 	p := overview.Problem{Key: keyNoRedis, Title: fmt.Sprintf("Redis was unreachable for %s.", length(r))}
 	job := queue.Request{Kind: kind, JobOptions: jobOptions}

@@ -16,8 +16,9 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// This file reports the lost ticks of crontab entries that are too few for a problem. Each lost tick must reach a
-// message, but a reboot must wake nobody. So these ticks are collected, and sent once a day, by day.
+// This file reports the lost ticks of crontab entries that are too few for a problem. The operator should learn of
+// each lost tick, but a reboot must wake nobody. So these "short gaps" are collected, and sent at most once a day,
+// between 09:00 and 17:00.
 //
 // Suppose that web1 reboots at 03:00, and that its entry for each minute loses two ticks. At 09:00 in the time zone of
 // that entry, a summary names them. The ticks of a reboot at 14:00 wait for the summary of the next morning.

@@ -11,6 +11,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 )
 
+// An agent is the process "kelpie cron", which runs the crontab entries ("lines") of one host. Most of its troubles
+// show in the schedules of these entries. The rules here report those that do not: two agents with the same host
+// name, as after cloning a machine; a host that may have been renamed; faults in crontabs that the agent cannot
+// report itself; and a namespace that is close to its limit of schedules.
+
 const (
 	ruleAgent         Rule = "agent"
 	ruleScheduleLimit Rule = "schedule-limit"
@@ -22,10 +27,11 @@ const nearlyAllSchedules = schedulestore.MaxSchedules * 9 / 10
 // agent is what the nodes know of one process of "kelpie cron" from its polls.
 type agent struct {
 	nodestore.PullWorkerInfo
-	lines []string // the first ones; nil if a node had no room to list them
+	lines []string // the kinds of the first lines that it polls for; nil if a node had no room to list them
 }
 
-// sharesLineWith takes lines that are not listed for equal, since a clone is the usual second agent.
+// sharesLineWith reports whether two agents poll for the same line. If the lines of one are unknown, it assumes
+// that they do, because a second agent with the same host name is usually a clone of the first.
 func (a agent) sharesLineWith(other agent) bool {
 	if a.lines == nil || other.lines == nil {
 		return true
@@ -33,7 +39,7 @@ func (a agent) sharesLineWith(other agent) bool {
 	return slices.ContainsFunc(a.lines, func(line string) bool { return line != cronqueue.FaultsKind && slices.Contains(other.lines, line) })
 }
 
-// agentProblems has the problems that the agents for crontabs cannot report through a schedule.
+// agentProblems returns the problems that the agents cannot report through a schedule.
 func agentProblems(live []nodestore.NodeInfo) (all []Problem) {
 	byHost := map[string][]agent{}
 	for _, n := range live {

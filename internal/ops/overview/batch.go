@@ -25,8 +25,8 @@ import (
 // of survey.lua, in two ways. The function survey reads the same keys of many queues. And batchingClient turns the
 // pipelines of ordinary client code into such calls.
 
-// queuesPerCall is the largest number of queues (hash tags) in one call of survey.lua. For a Redis Cluster, see
-// surveyEach.
+// queuesPerCall is the largest number of queues (hash tags) in one call of survey.lua. On a Redis Cluster, each
+// queue needs a call of its own.
 const queuesPerCall = 170
 
 const commandsPerCall = 300
@@ -57,8 +57,8 @@ func survey(ctx context.Context, s *store.Store, function string, queues []*queu
 
 func first[T any](all []T, n int) []T { return all[:min(n, len(all))] }
 
-// batchingClient returns a client that uses the connections of c, charges its commands to the budget b, and sends a
-// pipeline of reads as one script call.
+// batchingClient returns a client that uses the connections of c, and charges its commands to the budget b. It
+// bundles a pipeline of reads into script calls, except on a Redis Cluster.
 func batchingClient(ctx context.Context, c *queue.Client, b *budget) *queue.Client {
 	front := redis.NewClient(&redis.Options{PoolSize: 1})
 	front.AddHook(batcher{store.Of(c), front, b})
@@ -128,7 +128,8 @@ var batchable = strings.Fields("get hexists hget hgetall hlen hmget llen lrange 
 // send runs as many of the commands as fit in one call, starting with the first, and returns their number.
 func (b batcher) send(ctx context.Context, cmds []redis.Cmder) (int, error) {
 	keys, args, tags := []string{}, []any{"command", 1}, map[string]bool{}
-	key := b.to.Keys.Shared("meta") // TIME takes the key of the command before it
+	// TIME has no key, so it is listed with the key of the command before it, or with this one
+	key := b.to.Keys.Shared("meta")
 	for _, cmd := range first(cmds, commandsPerCall) {
 		rest := cmd.Args()[1:]
 		if len(rest) > 0 {

@@ -14,8 +14,8 @@ import (
 
 // Some pages need data that a Snapshot does not contain, such as a list of jobs. If many people keep such pages
 // open, Redis must not get more work for each of them. So Cached shares each read among all its callers, and
-// repeats expensive reads less often. The type budget counts all commands of a Monitor, so that its background
-// tasks can hold back when the pages need many.
+// repeats expensive reads less often. The type budget counts the commands of a Monitor's client, so that its
+// background tasks can hold back when the pages need many.
 
 const (
 	cacheRate    = 6 // commands a second that all entries together may use to stay fresh
@@ -32,7 +32,7 @@ type cache struct {
 
 type entry struct {
 	readAt, usedAt time.Time // guarded by cache.mu
-	isUnwanted     bool      // see Expire; guarded by cache.mu
+	isUnwanted     bool      // Expire has asked for a new read; guarded by cache.mu
 	commands       atomic.Int64
 	done           chan struct{} // closed when value and err are set
 	value          any

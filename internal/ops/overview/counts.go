@@ -26,8 +26,8 @@ const (
 // read the queue (...At) and what the queue looked like then (...For).
 type queueState struct {
 	Queue
-	version      string // at the last count
-	changed      bool   // since the last count
+	version      string // its version at the last count
+	changed      bool   // it has changed since the last count
 	shown        bool
 	countedAt    time.Time
 	historyUntil time.Time

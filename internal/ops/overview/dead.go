@@ -14,10 +14,15 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// An operator cannot read through thousands of dead jobs, so the overview groups them by cause, which is a kind
+// together with a similar error. Reading all dead jobs of a queue at once would block Redis. So a deadstore.Counter
+// goes through them in short steps, and one round through them is a "pass". A new pass begins when the dead jobs
+// have changed. deadproblems.go turns the groups into problems.
+
 const (
-	maxGroups    = 200 // of a queue in a snapshot
-	deadPerCall  = 40  // queues
-	stepsPerTurn = 5   // as many as a deadstore.Counter needs for a few new jobs
+	maxGroups    = 200 // the most groups of one queue in a snapshot
+	deadPerCall  = 40  // the most queues in one script call
+	stepsPerTurn = 5   // the most steps in one call of readDead; a deadstore.Counter needs that many for a few new jobs
 
 	regroupPeriod = time.Minute
 )
@@ -25,13 +30,13 @@ const (
 // deadIndex is what the reader knows of the dead jobs of a queue.
 type deadIndex struct {
 	counter  deadstore.Counter
-	countFor deadVersion // when the present or last pass of the counter began
+	countFor deadVersion // the version at which the present or last pass began
 	isWhole  bool        // a pass has ended, so that groups counts all jobs of some moment
 	readAt   time.Time
 
 	groups    []DeadGroup
 	groupedAt time.Time
-	works     map[string]historystore.Worked // by kind
+	works     map[string]historystore.Worked // by kind, when its jobs have completed
 	worksAt   time.Time
 }
 
@@ -70,7 +75,7 @@ func (r *reader) readDead(ctx context.Context) (bool, error) {
 			d.countFor = q.deadVersion()
 			d.counter.Begin()
 			behind = append(behind, q)
-		case time.Since(d.groupedAt) > regroupPeriod: // the last hour moves
+		case time.Since(d.groupedAt) > regroupPeriod: // older deaths drop out of the count for the last hour
 			r.group(q)
 		}
 	}
@@ -161,7 +166,8 @@ func largestFirst(a, b *DeadGroup) int {
 	return cmp.Or(cmp.Compare(a.Queue, b.Queue), cmp.Compare(a.Cause, b.Cause))
 }
 
-// readWorks reads when the kinds of dead jobs have completed.
+// readWorks reads when jobs of each kind have completed, for the queues with dead jobs. A completion after the last
+// death suggests that the cause is gone.
 func (r *reader) readWorks(ctx context.Context) (bool, error) {
 	period := time.Now().Truncate(10 * time.Second) // so that the queues share calls
 	old := first(filter(r.queues, func(q *queueState) bool {
@@ -200,7 +206,8 @@ func (r *reader) deadGroups() []DeadGroup {
 	return r.dead
 }
 
-// withCulprits sets Job and Crashed, which depend on the nodes that are failing now. It does not change groups.
+// withCulprits returns the groups with the fields Job and Crashed set, which depend on the nodes that are failing
+// now. It does not modify the slice that it gets.
 func withCulprits(groups []DeadGroup, live []nodestore.NodeInfo) []DeadGroup {
 	if !slices.ContainsFunc(groups, func(g DeadGroup) bool { return g.crashes != nil }) {
 		return groups

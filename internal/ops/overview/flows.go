@@ -28,9 +28,9 @@ type Flows struct {
 	Unread bool                  // the other fields are missing or old, for example because their master is away
 	Counts map[flows.State]int64 // nil for a viewer of some queues
 	lag    time.Duration         // how far the sweeper's work on flows is overdue
-	failed []failedFlow          // newest first, but those that still run before the others
-	runs   map[string]bool       // which of them still run
-	undo   map[queueKind]bool    // the queues and kinds of their unfinished undo steps
+	failed []failedFlow          // the flows with a failed job, newest first, but those that still run before the others
+	runs   map[string]bool       // by id, whether such a flow still runs
+	undo   map[queueKind]bool    // the queues and kinds of the unfinished undo steps of these flows
 
 	Searched  bool        // the first search for stuck flows has ended
 	Unchecked bool        // the first search has begun, but has not seen all running flows

@@ -14,8 +14,8 @@ import (
 // 503. The first of them is dead only after hours, so the rule for dead jobs would be far too late.
 
 const (
-	manyErrors   = 10          // since the last completion of the kind
-	failingAfter = time.Minute // from the first of these errors
+	manyErrors   = 10          // how many attempts must have failed since the last completion of the kind
+	failingAfter = time.Minute // how long ago the first of these attempts must have failed
 	errorsPeriod = 10 * time.Second
 )
 
@@ -47,7 +47,7 @@ func (r *reader) readErrors(ctx context.Context) (bool, error) {
 	return true, err
 }
 
-// failingKinds returns a symptom for each kind of a queue that has only failed for a minute.
+// failingKinds returns a symptom for each kind of a queue whose attempts have all failed for at least a minute.
 //
 // The symptom ends with a completion, or when no job of the kind is left that could complete. If the jobs are dead,
 // the rule for dead jobs takes over, unless they are too few for that rule.

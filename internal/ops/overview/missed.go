@@ -13,14 +13,18 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// missedBy returns the share of one schedule in the problem "missed". late is the lateness of that
-// schedule, or zero.
+// A schedule has a gap if some of its ticks have started no run, as during an outage. One outage causes gaps in
+// many schedules, so they share the single problem "missed", which is worded here.
+
+// missedBy returns what the problem "missed" says about one schedule. late is the problem that says that this
+// schedule is late, or zero.
 func (s *Snapshot) missedBy(info *queue.ScheduleInfo, late Problem, silences map[string]store.Silence) sickLine {
 	missed, name := scheduler.Missed(info.Name, queuecontrol.Private.Watch(info).Missed), info.Job.Queue
 	p := Problem{Rule: RuleMissed, Key: string(RuleMissed), Queue: name, Action: ActionSchedule, Schedule: info.Name, owedTick: missed.Tick, gaps: queuecontrol.Private.Watch(info).Reported}
 	p.Title, p.Detail = missed.Title, strings.TrimSpace(late.Title+" "+late.Detail)
 	p.Advice = missed.Advice
-	if info.LateCause != lateness.GivenUp { // another cause of the lateness must go first, such as a run that hangs
+	// Another cause of the lateness, such as a run that hangs, must be removed first.
+	if info.LateCause != lateness.GivenUp {
 		p.Advice = cmp.Or(late.Advice, missed.Advice)
 	}
 	// An operator who has silenced the host or the line expects its gaps. These gaps get a key of their own, so that other gaps are still reported.
@@ -33,7 +37,7 @@ func (s *Snapshot) missedBy(info *queue.ScheduleInfo, late Problem, silences map
 	return sickLine{Problem: p, kind: info.Job.Kind}
 }
 
-// allMissed names the schedules and their hosts, since an outage costs many of them their ticks at once.
+// allMissed merges the gaps of several schedules into one problem, which names the schedules and their hosts.
 func allMissed(some []sickLine) Problem {
 	p := some[0].Problem
 	p.Queue = ""

@@ -1,5 +1,5 @@
 // Package overview watches a namespace, and reports the problems that need an operator. It supplies
-// the dashboard, the event stream of the API, "kelpie top" and "kelpie doctor".
+// the dashboard, the event stream of the API, the notifications, "kelpie top" and "kelpie doctor".
 //
 // While somebody is looking, a Monitor polls Redis twice a second and publishes a Snapshot after each
 // poll. All viewers share that snapshot, so the load on Redis does not grow with their number.

@@ -29,10 +29,10 @@ type reader struct {
 	known  Snapshot // the fields that come straight from Redis
 	cluster
 
-	queues        []*queueState // by name
+	queues        []*queueState // sorted by name
 	nextVersion   int           // index of the queue whose version is read next
 	nextTask      int
-	dead          []DeadGroup // of all queues; nil after a change
+	dead          []DeadGroup // the groups of dead jobs of all queues; nil after a change
 	away          int         // queues whose master is away
 	schedulesAway []string    // queues whose schedules are missing
 	schedulesAt   time.Time   // when the schedules were read, by the clock of Redis

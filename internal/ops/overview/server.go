@@ -12,10 +12,14 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// This file reads the state of the Redis server, and has the rules about it.
+// A Redis that is full or read-only refuses jobs, and one that evicts keys or has no append-only file can lose
+// them. The operator should hear of that before the users do. So every 10 s the reader fetches INFO and tries a
+// write, and the rules here turn the results into problems.
 
 const serverPeriod = 10 * time.Second
 
+// readServer reads the round-trip time and the INFO of Redis. Like each task of the reader, it returns whether it
+// had anything to do.
 func (r *reader) readServer(ctx context.Context) (worked bool, err error) {
 	if !due(&r.serverDue, serverPeriod) {
 		return false, nil
@@ -25,24 +29,27 @@ func (r *reader) readServer(ctx context.Context) (worked bool, err error) {
 		return true, err
 	}
 	r.known.Redis.RoundTrip = time.Since(start)
-	if r.info, err = r.store.Info(ctx); err == nil { // not CONFIG: each refusal would fill the ACL log
+	// CONFIG GET is not used, because a Redis that forbids it would note each try in its ACL log.
+	if r.info, err = r.store.Info(ctx); err == nil {
 		r.known.Redis.Server = store.ServerOf(r.info)
 	}
 	r.noteServerError(err)
 	return true, nil
 }
 
-// noteServerError makes the state of Redis unknown, while the rest of the overview goes on. A missing right is
-// lasting and no news, so only "kelpie doctor" names it.
+// noteServerError marks the state of Redis as unknown, while the rest of the overview goes on. It ignores an error
+// of the ACL, because a user who lacks a right lacks it at each poll, and the headline would never say "All is
+// well". "kelpie doctor" names missing rights. A master that is away is a problem of its own.
 func (r *reader) noteServerError(err error) {
 	if err != nil && !errors.Is(err, queue.ErrRefused) && !r.store.IsMasterAway(err) {
 		r.noteUnread(ofRedis, err)
 	}
 }
 
-// readRefusal tries a write that changes nothing. INFO cannot replace that, because some services leave the limit of
-// the memory out of their reply. A refusal is checked again each second, so that the short refusal during a failover
-// does not last long enough for a notification.
+// readRefusal tries a write that changes nothing, to find out whether Redis refuses writes because it is full or
+// read-only. INFO cannot replace that, because some services leave the limit of the memory out of their reply. A
+// refusal is checked again each second, so that the short refusal during a failover does not last long enough for a
+// notification.
 func (r *reader) readRefusal(ctx context.Context) (bool, error) {
 	if !due(&r.refusalDue, serverPeriod) {
 		return false, nil
@@ -52,7 +59,8 @@ func (r *reader) readRefusal(ctx context.Context) (bool, error) {
 	switch {
 	case errors.Is(err, queue.ErrFull), errors.Is(err, queue.ErrReadOnly):
 		r.refusal, r.refusalDue = err, time.Now().Add(time.Second)
-	case errors.Is(err, queue.ErrRefused): // this user may only read, and each refusal would fill the ACL log
+	// The ACL lets this user only read, and each further try would be noted in the ACL log.
+	case errors.Is(err, queue.ErrRefused):
 		r.refusalDue = time.Now().Add(time.Hour)
 	default:
 		r.noteServerError(err)
@@ -60,7 +68,11 @@ func (r *reader) readRefusal(ctx context.Context) (bool, error) {
 	return true, nil
 }
 
-// refusalProblems describes a refused write, unless INFO already shows that Redis is short of memory.
+// refusalProblems describes a refused write. It leaves out a full Redis if INFO shows that too, because
+// redisProblems then reports it.
+//
+// health.Brake is the tiny maxmemory that a keeper sets to make Redis refuse new jobs while the disks are nearly
+// full.
 func refusalProblems(refusal error, info map[string]string) []Problem {
 	isShownByInfo := memoryUsed(info) >= MemoryPercent || store.ServerOf(info).MaxBytes == health.Brake
 	switch {

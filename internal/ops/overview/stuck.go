@@ -20,8 +20,8 @@ import (
 const searchPeriod = 10 * time.Second
 
 // readStuck does one step of the search in one queue. The first search of a queue runs as fast as it can. Later
-// searches take at most one step in each poll. With many queues they are repeated less often, so that all queues
-// together need about two steps a second.
+// searches of a queue take at most one step in each poll. With many queues they are repeated less often, so that
+// all queues together need about two steps a second.
 func (r *reader) readStuck(ctx context.Context) (bool, error) {
 	var next *queueState
 	period := min(max(searchPeriod, time.Duration(len(r.queues))*time.Second/2), longestAge/2)

@@ -1,10 +1,12 @@
 -- survey: reads the same facts from many queues in one call, for the overview; reads only
--- KEYS  the same number for each item, which is a queue or a command; see the functions below
+-- KEYS  the keys of each item in turn. An item is a queue, or one command. All items have the same number of keys, which
+--       are the parameters of the function below that ARGV[1] names
 -- ARGV  1 name of the function  2 keys per item, then the arguments of each item
--- REPLY OK ms replies (one per item, from the first on, until maxwork is reached) failed (numbers of the items that met a
---       key of the wrong type)
+-- REPLY OK ms replies failed. "replies" has the result of each item from the first on, as far as the script got. "failed"
+--       has the numbers of the items that met a key of the wrong type
 -- WHY   With one command for each value, a dashboard would send thousands of commands a second. But a long script blocks
---       Redis. So work estimates the microseconds spent, and the script stops at maxwork. The caller asks again for the rest.
+--       Redis. So the variable "work" estimates the microseconds spent, and the script stops at "maxwork". The caller
+--       asks again for the rest. The names call, now and ms (the time), and other helpers, come from internal/store/lua.
 local read, work, maxwork, at = {}, 0, 1200, 2
 local function nextarg()
   at = at + 1
@@ -40,8 +42,12 @@ local function is_quiet(minutes)
   return not (n[1] or n[2] or n[3] or n[4])
 end
 
--- counts returns the numbers of jobs in each state and the age of the backlog. readCounts and parseCounts in
--- counts.go read the list.
+-- counts returns a list of 15 values about a queue, which readCounts and parseCounts in counts.go read by their
+-- index from 0. Times are in milliseconds.
+--   0 version  1 the hash meta  2-7 the numbers of waiting, delayed, active, completed, dead and cancelled jobs
+--   8 age of the oldest waiting job  9 time until the next delayed job is due  10 kind of the oldest waiting job
+--   11, 12 jobs that came and went in the last minute  13 age of the oldest throttled job
+--   14 is 1 if jobs have waited for over a minute while is_quiet holds
 function read.counts(meta, jobs, waiting, fifo, gaps, delayed, active, completed, dead, cancelled, minutes, groups, turns, saved)
   local waits, due = backlog(waiting, fifo, gaps), call('ZRANGE', delayed, 0, 0, 'WITHSCORES')[2]
   local since, cost, kind = nil, 0, nil
@@ -58,8 +64,8 @@ function read.counts(meta, jobs, waiting, fifo, gaps, delayed, active, completed
 end
 
 -- errors returns the kinds that have failed at least a given number of times since they last completed a job, each
--- with its value in kinderrors. A completion that lies in the future is ignored, because it comes from a clock that
--- was set back.
+-- with its value in kinderrors. The key "worked" records when each kind has last completed a job. A completion that
+-- lies over a minute in the future is ignored, because the clock has been set back since.
 function read.errors(kinderrors, worked)
   local least, all, failing = tonumber(nextarg()), weighed(call('HGETALL', kinderrors)), {}
   work = work + 3

@@ -9,6 +9,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
+// The overview finds problems with some forty rules, which are spread over the files of this package. The table
+// here connects them: it says which function finds the problems of each rule, and how urgent they are. findProblems
+// runs the table on a snapshot.
+
 // rule is one kind of problem that "kelpie top" and the dashboard report.
 type rule struct {
 	name Rule

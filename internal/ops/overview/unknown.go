@@ -15,8 +15,8 @@ import (
 
 const (
 	longestAge = 5 * time.Minute
-	// unreadFor is how long a failed read counts. The overview repeats each read within that time, so the entry stays
-	// for as long as the read fails.
+	// unreadFor is how long a failed read counts. The overview normally repeats a read within that time, so the
+	// entry stays for as long as the read fails.
 	unreadFor = 45 * time.Second
 )
 

@@ -10,6 +10,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/nodestore"
 )
 
+// After a deploy, a handler may be unable to decode the payloads that another release has enqueued. Such a job is
+// put off for a while, in case a release that can read it arrives, and is then dead. The nodes list these jobs in
+// their descriptions, and the rule here reports them while there is still time for a fix.
+
 const ruleUnreadable Rule = "unreadable"
 
 // unreadableJobs sums up what the nodes report of one kind in a queue.
@@ -20,8 +24,9 @@ type unreadableJobs struct {
 	isPartial      bool
 }
 
-// unreadableProblems has one problem for each queue and kind with jobs that a worker cannot read. Jobs that only lack
-// a handler in a new release are left to the rule RuleUnserved, which reports them once the old release has gone.
+// unreadableProblems returns one problem for each queue and kind with jobs that a worker cannot read. Jobs that
+// only lack a handler in a new release are left to the rule RuleUnserved, which reports them once the old release
+// has gone.
 func (j *judgement) unreadableProblems() (all []Problem) {
 	byKey := map[string]*unreadableJobs{}
 	for _, n := range j.Nodes {

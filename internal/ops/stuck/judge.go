@@ -107,7 +107,8 @@ type finding struct {
 	after        time.Duration
 }
 
-// judge is the only place that decides whether a job is stuck.
+// judge decides what a job waits for, and whether it is stuck. Only two cases are decided elsewhere: a job that is
+// interrupted again and again (interrupted.go), and a job of a flow that waits for the sweeper (flows.go).
 func (s *scene) judge(j *job) Wait {
 	var f finding
 	switch j.state {

@@ -92,7 +92,7 @@ func (j *job) group() string { return cmp.Or(j.Group, queue.NoGroup) }
 
 // scene holds the facts about a queue that judge needs in addition to the job itself.
 type scene struct {
-	queue.QueueInfo // without counts, but with Active
+	queue.QueueInfo // of its counts, only Active is set
 	served          Served
 	now             time.Time
 	claimed         time.Time // when a job was last claimed

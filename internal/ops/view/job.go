@@ -50,7 +50,7 @@ type JobHead struct {
 
 // HasOnlyID reports whether a job has ended without a retention, and is stored only to keep its chosen id or its
 // idempotency key taken for 10 minutes. During that time the job is counted, and appears in the unfiltered list of
-// its state. It has no payload, result or log. Every display marks it as NotKept.
+// its state. It has no payload, result or log. Displays for people mark it with the text NotKept.
 func HasOnlyID(r queue.Record) bool { return r.Forgotten && r.Retention == 0 }
 
 // These texts are shown for a job for which HasOnlyID is true.
