@@ -35,15 +35,15 @@ type edit struct {
 	history.Op
 	args []string // the arguments that select the jobs, and may set a payload
 
-	sendersBefore int64 // the result of senders for its queue before the command started
+	sendersBefore int64 // how many clients had changed its queue before the command started
 }
 
 func editOfAll(q, newKind, target string) edit {
 	return edit{Op: history.Op{Queue: q, Kind: newKind, Target: target}, args: []string{"--all"}}
 }
 
-// editOfUnknown returns an edit that gives the jobs of the unknown kind, which has no handler, their real kind
-// back.
+// editOfUnknown returns an edit that restores the real kind of the jobs whose kind is evidence.UnknownKind, for
+// which no node has a handler.
 func editOfUnknown(q, target string) edit {
 	return edit{Op: history.Op{Queue: q, Kind: load.Kind.Name(), Target: target}, args: []string{"--kind", evidence.UnknownKind}}
 }
@@ -55,7 +55,8 @@ type killPoint func(context.Context, edit) bool
 // slow machine. The queues then still contain dead jobs to move.
 const leastRounds = 5
 
-// operateEdits edits jobs until the run's duration is over. Then it gives each job its handler back.
+// operateEdits edits jobs until the run's duration is over. Then it restores the real kind of each job, so that all
+// jobs can run.
 func (r *run) operateEdits(ctx context.Context) error {
 	calls, err := history.Append(filepath.Join(r.Dir, history.ClientFile))
 	if err != nil {
@@ -121,7 +122,7 @@ func (o *editor) restoreKinds(ctx context.Context, q string) error {
 			return err
 		}
 	}
-	return nil // the judge finds the jobs
+	return nil // the judge will report the jobs that are left
 }
 
 // killAndRepeat starts a command and kills it, once or twice, and then lets the same command run to its end. It
@@ -223,8 +224,9 @@ func (e edit) commandLine() []string {
 	return args
 }
 
-// killAt kills a command when point returns true. The steps of a move follow each other faster than a watcher can
-// react. So once the command has begun, it runs only for 200 µs at a time, and is frozen while point asks Redis.
+// killAt kills a command when the function "point" returns true. The steps of a move follow each other faster than
+// this process can poll Redis and react. So once the command has begun, it runs only for 200 µs at a time, and is
+// frozen while "point" asks Redis.
 func (o *editor) killAt(ctx context.Context, child *process.Child, e edit, point killPoint) {
 	for ; !child.HasEnded() && ctx.Err() == nil; precisetimer.Sleep(200 * time.Microsecond) {
 		if !o.hasBegun(ctx, e) {

@@ -67,8 +67,9 @@ func (r *run) operateFlows(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// operate starts one flow, and then makes its planned retries and cancels. A call without a pause waits for the end
-// of the flow. No call begins after the context planned has ended.
+// operate starts one flow, and then makes its planned retries and cancels. Before each of these calls it sleeps for
+// the call's Pause, or waits until the flow has ended if Pause is 0. No retry or cancel begins after the context
+// "planned" has ended.
 func (o *flowOperator) operate(ctx, planned context.Context, f load.Flow) error {
 	var flow *flows.Flow
 	err := o.call(ctx, history.Op{Verb: history.StartFlow, ID: f.ID, Graph: &f.Graph}, func(ctx context.Context, name string) (err error) {

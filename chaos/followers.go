@@ -20,8 +20,9 @@ import (
 )
 
 // An application can follow the output of a running job through the HTTP API. It must get that output whole and in
-// order, even if nodes die meanwhile. So a run follows each job that it sees active, and changes to the next node
-// whenever a request fails. At the end it reads each output again, and records all that it received for the judge.
+// order, even if nodes die meanwhile. So a run whose jobs write output follows each such job that it sees active,
+// and changes to the next node whenever a request fails. At the end it reads each output again, and records all
+// that it received for the judge.
 
 // followers are the readers of output in a run. In a scenario whose jobs write no output the pointer is nil, and
 // finish and close then do nothing.
@@ -45,7 +46,8 @@ func (r *run) followOutputs(ctx context.Context) *followers {
 		return nil
 	}
 	f := &followers{run: r, looking: make(chan struct{})}
-	transport := &http.Transport{MaxIdleConnsPerHost: 100, DisableKeepAlives: r.soak != nil} // a soak counts the files of a node
+	// A soak test keeps no idle connections, because they would count among the open files of the measured node.
+	transport := &http.Transport{MaxIdleConnsPerHost: 100, DisableKeepAlives: r.soak != nil}
 	f.http = &http.Client{Transport: transport, Timeout: 3 * time.Second}
 	ctx, f.stop = context.WithCancel(ctx)
 	for _, q := range r.plan.Settings.Queues {

@@ -9,9 +9,10 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// A scenario can change the settings of a queue while its jobs run. A queue with groups gets the operator in
-// groups.go. The scenario's limited queue gets a limit or a rate that comes and goes each second, which tests
-// workers that prefetch jobs.
+// The limits of a queue must hold even if an operator changes them while jobs run, so in some scenarios the run
+// plays that operator. For a queue with groups, groups.go makes the changes. For the queue that Work.LimitedQueue
+// names, this file sets a limit or a rate for a second and removes it for a second, which tests workers that
+// prefetch jobs.
 
 // limitsInterval is how long a queue has a limit or a rate, and how long it then has none.
 const limitsInterval = time.Second

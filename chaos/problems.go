@@ -13,6 +13,10 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 )
 
+// If work is not getting done, "kelpie top" must tell the operator, and it must raise no false alarm either. So a
+// run calls that command every 5 s, and records the problems that it shows. One such call is a "look". The judge
+// compares the looks with the troubles that it finds in the rest of the history.
+
 const (
 	lookEvery   = 5 * time.Second
 	lookTimeout = 20 * time.Second
@@ -20,9 +24,10 @@ const (
 	shortestWatched = 2 * time.Minute
 )
 
-// recordLooks calls "kelpie top" as an operator would, until ctx ends. It calls the binary under test, because the
-// rules of the harness's own build would hide a bug. Short runs with faults are left out: they can prove nothing
-// about the problems, and the calls would disturb the times that they measure.
+// recordLooks calls "kelpie top" as an operator would, until ctx ends. It calls the binary under test, because a
+// bug in that binary's rules for problems would stay hidden if the run used its own code. It does nothing in a
+// short run with faults: no trouble there lasts long enough to be reported, and the calls would disturb the times
+// that the run measures.
 func (r *run) recordLooks(ctx context.Context) error {
 	if r.plan.Settings.Duration < shortestWatched && !r.plan.IsCalm() {
 		return nil

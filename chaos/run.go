@@ -14,9 +14,9 @@
 //
 //  1. Create the folder and run.json.
 //  2. Open the process group, which ends every process, also if this one is killed.
-//  3. Start Redis, or use the user's own with a prefix of this run. Start a proxy in
-//     front of it for each node, and one for producers and operator. Turn on the log of
-//     transitions before anything can change.
+//  3. Start Redis, or use the user's own with a prefix of this run. If it is a single
+//     server without TLS, start a proxy in front of it for each node, and one for producers
+//     and operator. Turn on the log of transitions before anything can change.
 //  4. Start the nodes, and wait until they see each other and there is a sweeper.
 //  5. Set the schedules. Start pull workers, producers, operator, flows, edits and faults, each at its time.
 //     Provoke the situations that the scenario needs.

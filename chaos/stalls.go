@@ -11,9 +11,15 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 )
 
+// A run on three machines limits how long work may pause after a fault. But the machines are simulated on one
+// computer, and if that computer stalls, they all stand still through no fault of Kelpie. So the run measures such
+// stalls and records them. If a pause was too long during a stall, the verdict is UNKNOWN and not FAIL.
+
 const (
 	probeEvery = 250 * time.Millisecond
-	// A Sentinel enters its TILT mode after a pause of 2 s, and syncs twice during an election.
+	// shortestStall is the shortest stall that is recorded. A Sentinel that has stood still for 2 s starts no
+	// failover for a while (its TILT mode). It syncs its file twice during an election, so two syncs of 1 s can be
+	// enough.
 	shortestStall = time.Second
 )
 

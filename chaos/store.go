@@ -26,8 +26,8 @@ import (
 // Redis of their own. This file starts the right one, and describes it in a runRedis, so that the rest of the run
 // need not tell them apart. It also has the waits and the clean-up in Redis at the end of a run.
 
-// runRedis is the Redis of a run. For the user's own Redis, the fields from redis to machines are nil, so that no
-// fault can touch it.
+// runRedis is the Redis of a run. For the user's own Redis, the fields from "redis" to "machines" are nil, so that
+// no fault can touch it.
 type runRedis struct {
 	url      string
 	upstream string // host:port behind the proxies; "" if no proxy can work with this Redis
@@ -153,7 +153,7 @@ type ownRedis struct {
 	run *run
 }
 
-// FlushAll removes everything but the switch of the logs.
+// FlushAll removes all data but the setting that turns the logs on.
 func (o *ownRedis) FlushAll(ctx context.Context) error {
 	_, err := o.run.rdb.TxPipelined(ctx, func(p redis.Pipeliner) error {
 		p.FlushAll(ctx)
@@ -209,8 +209,8 @@ func waitUntilIdle(ctx context.Context, space *queue.Client) {
 	}
 }
 
-// waitForKeys waits until the sweeper has deleted the unique keys that no result released, and
-// until no queue is grouped, at most Settings.Settle.
+// waitForKeys waits until the sweeper has deleted the unique keys that no result released, and until no queue is
+// marked as having groups. It waits for at most Settings.Settle.
 func (r *run) waitForKeys(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, r.plan.Settings.Settle)
 	defer cancel()

@@ -8,6 +8,12 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 )
 
+// A host can run its crontab through Kelpie's agent ("kelpie cron"), which notes its runs in a local file, the
+// journal. The operator must then hear of each run that fails or is missed. The faults here test that: they kill
+// the agent, switch off or rename the host, empty a crontab, block the agent's log, and let an entry fail or hang.
+// "For" in their descriptions is the planned length of the fault.
+
+// cronHosts names what these faults need from the test set-up.
 const cronHosts = "hosts with crontabs"
 
 // crontabKinds hit one host with a crontab. The aim of such a fault is the name of the host.
@@ -48,7 +54,8 @@ var crontabKinds = []Kind{
 	}),
 }
 
-// crontabKind returns a kind that claims nothing, because several faults may hit one host at once.
+// crontabKind returns a kind of fault that does not reserve its target, because several faults may hit one host at
+// once.
 func crontabKind(name, says string, inject injectFunc) Kind {
 	return Kind{Name: name, Says: says, Aims: evidence.CronHosts, Needs: []string{cronHosts}, oneByOne: true, inject: func(ctx context.Context, i *injection) error {
 		i.record(history.FaultEvent{Phase: history.Hit, Target: i.aim})
@@ -71,7 +78,7 @@ func (i *injection) restartAgent(ctx context.Context) error {
 	return nil
 }
 
-// switchHost turns a switch of the host on until the fault is over.
+// switchHost puts the host into a faulty state, such as "powered off", until the fault is over.
 func (i *injection) switchHost(ctx context.Context, s cronhosts.Switch) error {
 	i.onHeal(func(context.Context) error { return i.w.CronHosts.Set(i.aim, s, false) })
 	if err := i.w.CronHosts.Set(i.aim, s, true); err != nil {

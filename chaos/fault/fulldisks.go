@@ -15,8 +15,9 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// On three machines, a keeper beside each Redis watches the disk. When the disks are nearly full, the master's
-// keeper "brakes": Redis then refuses new jobs, so that the stored jobs can still run or be purged.
+// Kelpie can run on three machines, where a program beside each Redis, the keeper, watches the disk. When the disks
+// are nearly full, the master's keeper "brakes": Redis then refuses new jobs, so that the stored jobs can still run
+// or be purged.
 //
 // These faults test that. They fill all three disks with large jobs, and check that a warning comes before the
 // first refusal. While the disks are full, they either kill the keeper or cut the power. At the end they purge the
@@ -34,7 +35,7 @@ type fullFault struct {
 	ballast *queue.Client
 }
 
-// fullDisks returns a kind of fault that fills the disks, calls meanwhile, and then purges the jobs.
+// fullDisks returns a kind of fault that fills the disks, calls the function "meanwhile", and then purges the jobs.
 func fullDisks(name, says string, meanwhile func(*fullFault, context.Context) error) Kind {
 	return sickKind(name, "jobs fill all three disks, "+says+", and the jobs are purged", func(m *machineFault, ctx context.Context) error {
 		ballast, err := m.w.Machines.Client("ballast")
@@ -91,7 +92,7 @@ func (f *fullFault) fill(ctx context.Context) (full bool, err error) {
 			_ = f.enqueue(ctx, payload) // isRefused checks for a refusal below
 		}
 		wasWarned = wasWarned || f.statusHas(ctx, health.Problem) && !f.isRefused(ctx)
-		// Ask twice, because the end of a rewrite may cause a short refusal.
+		// Ask twice, because Redis may refuse jobs for a moment when a rewrite of its append-only file ends.
 		return f.isRefused(ctx) && history.Sleep(ctx, 3*time.Second) == nil && f.isRefused(ctx)
 	})
 	if full && !wasWarned {

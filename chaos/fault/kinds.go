@@ -14,9 +14,9 @@ import (
 )
 
 // A scenario plans its faults by name, such as "kill" or "redis-full". Each name belongs to a Kind, which says what
-// the fault can aim at, what it needs from the test set-up, and how it is injected. The other files of the package
-// each define a family of kinds, and Kinds collects them all. The family that breaks Redis itself is at the end of
-// this file.
+// the fault can aim at, what it needs from the test set-up, and how it is injected. Most other files of the package
+// define families of kinds, and Kinds collects them all. The family that breaks Redis itself is at the end of this
+// file. In the descriptions of kinds, For, Delay and Times are the parameters of a planned fault (history.Fault).
 
 // The aims of a fault: the roles by which a plan names its targets.
 const (
@@ -50,8 +50,8 @@ type Kind struct {
 	Aims  []string // the possible aims; the first is the default
 	Needs []string // what the World must offer besides processes
 
-	holds    []resource // the resources that it claims of each target
-	oneByOne bool       // inject chooses and claims any targets itself
+	holds    []resource // the resources of each target that it reserves against other faults
+	oneByOne bool       // no target is chosen or reserved for it; its function "inject" does that if needed
 	inject   injectFunc
 }
 

@@ -43,7 +43,7 @@ type machineFault struct {
 	target   *machines.Machine
 	master   *machines.Machine   // the master when the fault began
 	replicas []*machines.Machine // in random order; if a replica is the target, it is the first
-	since    time.Time           // from when the deadline of a promise counts; see until
+	since    time.Time           // the time from which the deadlines of Kelpie's promises count, in the method "until"
 }
 
 func machineKind(name, says string, inject func(*machineFault, context.Context) error) Kind {

@@ -17,13 +17,15 @@ import (
 )
 
 // Networks fail in more ways than by going down. A reply can be lost after Redis has executed the command, and a
-// command can arrive twice, or after its sender has died. In a chaos run each node reaches Redis through its own
-// proxy, so that faults can create these cases on purpose.
+// command can arrive twice, or after its sender has died. In a chaos run on a single Redis server, each node
+// reaches Redis through its own proxy, so that faults can create these cases on purpose.
 //
 // There are three families of kinds here. linkKinds break a whole connection to Redis for a time. commandKinds hit
-// single commands. gossipKinds damage the messages with which nodes watch each other.
+// single commands, by giving the proxy a "shot": an order to wait for certain commands and to harm them.
+// gossipKinds damage the messages with which nodes watch each other.
 
-// linkAims are the aims that a fault of a connection can have. nodeAims are the same without the producers.
+// linkAims are the roles ("aims") by which a fault of a connection can choose its target. nodeAims are the same
+// without the producers.
 var (
 	linkAims = []string{holder, sweeper, random, others, all, producer}
 	nodeAims = linkAims[:5]
@@ -235,8 +237,8 @@ var gossipKinds = []Kind{
 	}),
 }
 
-// gossipKind returns a kind that damages gossip. draw gives the faults of the link from a target to another node,
-// and of the link back.
+// gossipKind returns a kind that damages gossip. The function "draw" returns the faults of the link from a target
+// to another node, and of the link back.
 func gossipKind(name, says string, draw func(i *injection) (there, back cluster.Link)) Kind {
 	return Kind{
 		Name: name, Says: says, Aims: []string{random, holder, sweeper, others, all}, Needs: []string{ownGossip}, holds: []resource{gossip},

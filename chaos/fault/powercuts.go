@@ -11,13 +11,15 @@ import (
 )
 
 // A power cut can stop all three machines of a cluster at once, and leave a file on one of them cut short, empty or
-// damaged. After the boot, the machines must find the best copy of the data and elect a master with it, within 90
-// s. Where they cannot decide that safely, "kelpie machines" must give the operator a command that works.
+// damaged. After the boot, the keepers (the programs that watch the machines) must find the best copy of the data
+// and elect a master with it, within 90 s. Where they cannot decide that safely, "kelpie machines" must give the
+// operator a command that works.
 //
-// The faults here create such situations, play the operator, and record each promise that Kelpie breaks (see
-// sick.go).
+// The faults here create such situations, play the operator, and record each promise that Kelpie breaks, so that
+// the judge fails the run.
 
-// powerCutKinds damage the files of one machine while it is off.
+// powerCutKinds cut the power, and most of them damage files of one machine while it is off. The last argument of
+// powerCut says whether the damage hits Redis's snapshot instead of its append-only file.
 var powerCutKinds = []Kind{
 	powerCut("machine-power-cut", "one file loses its end", machines.CutEnd, false),
 	powerCut("machine-power-empty", "one file loses all its writes", machines.CutAll, false),

@@ -20,8 +20,8 @@ import (
 // watches for these troubles. Kelpie makes promises about them: another master takes over within 30 s, "kelpie
 // machines" names the cause within a minute and blames no healthy machine, and the command that it advises works.
 //
-// Unlike other faults, these check the promises themselves while they run. They record each broken promise in the
-// history, where the judge finds it.
+// These faults check the promises themselves while they run. They record each broken promise in the history, where
+// the judge finds it.
 
 // sickKinds make one of three machines sick. Each fault lasts until its promises are kept or overdue.
 var sickKinds = []Kind{
@@ -88,8 +88,8 @@ func (f *machineFault) fallsSick() {
 	f.since = time.Now()
 }
 
-// until waits for holds to become true, at most until within has passed since f.since. It notes how long that took,
-// or records a broken promise. what describes the promise.
+// until waits for the function "holds" to return true, but no longer than the time "within" after f.since. It notes
+// how long that took, or records a broken promise, which the text "what" describes.
 func (f *machineFault) until(ctx context.Context, what string, within time.Duration, holds func() bool) bool {
 	switch ok := poll(ctx, within-time.Since(f.since), holds); {
 	case ok && time.Since(f.since) <= within:

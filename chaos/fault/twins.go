@@ -30,8 +30,8 @@ var twinKinds = []Kind{
 	twin("machine-keeper-kills", "one keeper after the other is killed", (*machineFault).killKeeper),
 }
 
-// twin returns a kind that repeats step until the fault is over. The machines get healthy disks of unequal speed,
-// with syncs of 2, 3 and 6 ms.
+// twin returns a kind that repeats the function "step" until the fault is over. The machines get healthy disks of
+// unequal speed, with syncs of 2, 3 and 6 ms.
 func twin(name, says string, step func(*machineFault, context.Context) error) Kind {
 	return sickKind(name, says, func(f *machineFault, ctx context.Context) (err error) {
 		for i, m := range f.w.Machines.All { // the first is the master

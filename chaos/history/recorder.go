@@ -71,8 +71,8 @@ func (c *Recorder) Run(ctx context.Context) error {
 	return errors.Join(logs, samples, clock)
 }
 
-// repeat calls look at the interval every, until ctx ends or look fails. It tells look by how much the timer was
-// late.
+// repeat calls the function "look" at the interval "every", until ctx ends or the function fails. It tells the
+// function by how much the timer was late.
 func repeat(ctx context.Context, every time.Duration, look func(ctx context.Context, late time.Duration) error) error {
 	next := time.Now()
 	for Sleep(ctx, time.Until(next)) == nil {
@@ -209,8 +209,8 @@ func NewClock(ticks []Tick) *Clock {
 	return c
 }
 
-// Redis returns what Redis's clock showed at the local time t. The result may be off by up to wrong µs in either
-// direction. ok is false if there are no readings.
+// Redis returns what Redis's clock showed at the local time t. The result "wrong" is the most µs by which that time
+// may be off in either direction. ok is false if there are no readings.
 func (c *Clock) Redis(t int64) (us, wrong int64, ok bool) {
 	i := sort.Search(len(c.ticks), func(i int) bool { return c.ticks[i].T > t })
 	best, ok := c.best(i)

@@ -9,10 +9,11 @@ import (
 )
 
 // Each entry of a queue's log lists moves, such as "claim of job 7". Queue.move passes each move to a method for
-// its kind. Most of these methods follow one pattern: they look the job up with from, which checks that the job is
-// in a state that allows the move; they check the move's own rules; and they store the job's new state. This file
-// covers the ordinary moves from the enqueue to the claim, and the actions of operators. endings.go covers the end
-// of an attempt.
+// its kind. Most of these methods follow one pattern: they look the job up with the method "from", which checks
+// that the job is in a state that allows the move; they check the move's own rules; and they store the job's new
+// state. Some checks are skipped in a "blind" queue, whose earlier log Redis has lost. This file covers the
+// ordinary moves from the enqueue to the claim, and the actions of operators. endings.go covers the end of an
+// attempt.
 
 // moves maps a kind of move to the method that applies it. Queue.move handles the simplest kinds itself.
 var moves = map[string]func(*Queue, history.Move){
@@ -64,8 +65,9 @@ func (q *Queue) move(m history.Move) {
 	}
 }
 
-// from returns the job that a move changes. The job must be in one of the given places. Otherwise from reports a
-// violation, and returns the job as if it were in the first place, so that the replay can go on.
+// from returns the job that a move changes. The job must be in one of the given places (states). Otherwise the
+// method reports a violation, and returns the job as if it were in the first of these places, so that the replay
+// can go on.
 func (q *Queue) from(m history.Move, places ...string) Job {
 	j, known := q.jobs[m.ID]
 	switch {

@@ -10,7 +10,7 @@ import (
 // order. The other three are ordered: strictly, with dead jobs skipped, or with a mix of orders. So the judge sees
 // limits, holds and order act on the same queue.
 
-// Groups are the groups of each queue, if Work.Grouped is set.
+// Groups are the names of the groups in each queue that has groups.
 var Groups = []string{"tenant:1", "tenant:2", "tenant:3", "tenant:4", "tenant:5", "strict", "skip-dead", "mixed"}
 
 // orders lists for each ordered group the orders from which its jobs draw.

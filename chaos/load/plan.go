@@ -12,10 +12,10 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// A failed run must be repeatable, and a restarted producer must know where to continue. So all calls of a run are
-// drawn from its seed, and each producer process computes the same plan and picks its own items. The plan says when
-// each job is enqueued and how, what its handler will do, and which later calls change the job. history.Work sets
-// how often each variation occurs, in shares of a thousand.
+// A failed run must be repeatable, and a restarted producer must know where to continue. So all calls of the
+// producers and the operator are drawn from the run's seed, and each of these processes computes the same plan and
+// picks its own items. The plan says when each job is enqueued and how, what its handler will do, and which later
+// calls change the job. history.Work sets how often each variation occurs, in shares of a thousand.
 
 // What an item does, and through what, in the words of history.Op.
 const (
@@ -74,14 +74,15 @@ var shortBackoff = queue.Backoff{Base: 100 * time.Millisecond, Max: time.Second}
 
 // Fixed parameters of the plan.
 const (
-	overrunTimeout = 200 * time.Millisecond // of an attempt that runs too long
-	longestGiveUp  = 2 * time.Millisecond   // about as long as a call takes
-	longestPad     = 8 << 10                // bytes
-	padded, kept   = 5, 20                  // jobs per thousand with a large payload, and with a retention
-	retention      = time.Hour              // longer than a run
-	togetherGroup  = 500                    // jobs in one call of Work.Together
-	largestGroup   = 20                     // jobs in one call otherwise
-	most           = 3                      // attempts, as by default
+	// An attempt that is planned to run too long gets a timeout of Work.Longest plus overrunTimeout.
+	overrunTimeout = 200 * time.Millisecond
+	longestGiveUp  = 2 * time.Millisecond // the longest Item.GiveUp, which is about as long as a call takes
+	longestPad     = 8 << 10              // the most bytes that are added to make a payload large
+	padded, kept   = 5, 20                // jobs per thousand with a large payload, and with a retention
+	retention      = time.Hour            // longer than a run
+	togetherGroup  = 500                  // jobs in one call of Work.Together
+	largestGroup   = 20                   // jobs in one call otherwise
+	most           = 3                    // the attempts of a job, which is also Kelpie's default
 )
 
 // Plan returns the items of all producers in the order of time. The same arguments
@@ -200,7 +201,8 @@ func (p *planner) job(i int) {
 	}
 }
 
-// keysPerUse is small, so that jobs often meet the owner of their key.
+// keysPerUse is how many different unique keys each policy for duplicates gets. It is small, so that jobs often
+// meet the owner of their key.
 const keysPerUse = 3
 
 // drawKey draws a unique key and an expiry. All jobs with the same key use the same policy for duplicates. If the
@@ -302,8 +304,8 @@ func (p *planner) drawCall(d *draft) {
 	}
 }
 
-// join adds an item to the call that its producer is collecting for this way of enqueuing. size is asked for the
-// number of items when a new call begins.
+// join adds an item to the call that its producer is collecting for this way of enqueuing. When a new call begins,
+// the function "size" gives its number of items.
 func (p *planner) join(d *draft, way string, size func() int) {
 	key := fmt.Sprintf("%d %s", d.Producer, way)
 	g := p.open[key]

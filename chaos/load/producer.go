@@ -15,9 +15,9 @@ import (
 )
 
 // A producer is a process of its own, so that a fault can kill it like any application. It makes its share of the
-// planned calls, each at its time, and repeats those that failed for a passing reason. After a kill, a new process
-// reads the history and continues where the old one stopped. The package comment explains which calls may be
-// repeated.
+// planned calls, each at its time. It repeats an enqueue that failed for a passing reason, such as an outage of
+// Redis, if that cannot store the job twice. After a kill, a new process reads the history and continues where the
+// old one stopped.
 
 // Options say which part of a run's plan a producer does, and how.
 type Options struct {

@@ -59,11 +59,11 @@ type leased struct {
 	Payload          json.RawMessage
 }
 
-// Pull leases and runs the jobs of the run in dir, until stop ends or a node gives an answer
-// that no fault explains. Each call goes to a random one of nodes, which are "NAME=URL".
+// Pull leases and runs the jobs of the run in dir, until the context "stop" ends or a node gives an answer that no
+// fault explains. Each call goes to a random one of the nodes, which are given as "NAME=URL".
 //
-// When stop ends, the worker waits for its open polls, gives back the jobs that have not started,
-// and finishes the others.
+// When "stop" ends, the worker waits for its open polls, gives back the jobs that have not started, and finishes
+// the others.
 func Pull(stop context.Context, dir, name string, nodes []string) error {
 	var run history.Run
 	if err := history.Load(filepath.Join(dir, history.RunFile), &run); err != nil {
@@ -238,8 +238,9 @@ func (p *puller) settle(ctx context.Context, m history.Mark, result map[string]a
 	}
 }
 
-// keep sends heartbeats for a lease until settled is called. They must go on while the result is sent, because on a
-// busy machine that may take longer than the lease. The context kept ends when the handler must stop.
+// keep sends heartbeats for a lease until the returned function "settled" is called. They must go on while the
+// result is sent, because on a busy machine that may take longer than the lease. The returned context ends when the
+// handler must stop.
 func (p *puller) keep(ctx context.Context, lease string) (kept context.Context, settled func()) {
 	kept, stop := context.WithCancelCause(ctx)
 	var beating sync.WaitGroup

@@ -13,7 +13,7 @@
 // enqueue", and writes a line to client.jsonl before and after each call. The number of a call tells its item and
 // its try: in a plan of 1,000 items, the calls of item 7 have the numbers 7, 1007, 2007 and so on.
 //
-// If a call failed for a reason that may pass (Redis is away, full or busy), the
+// If an enqueue failed for a reason that may pass (Redis is away, full or busy), the
 // producer repeats it after a pause until the run is over. If the outcome is
 // unknown, it repeats the call only if it had chosen the id: then Redis refuses a
 // job that is already stored.
@@ -62,9 +62,10 @@ var Kind = queue.Define[[]byte]("chaos.work")
 
 // Task says what a job's handler does.
 type Task struct {
-	Op       string        `json:"op"`                 // "<client>/<n>": the call that makes the job
-	Run      time.Duration `json:"run"`                // how long an attempt runs, ns
-	Acts     []Act         `json:"acts,omitempty"`     // by attempt from 1, the last one for all later ones; none: OK
+	Op  string        `json:"op"`  // "<client>/<n>": the call that makes the job
+	Run time.Duration `json:"run"` // how long an attempt runs, ns
+	// Acts says how each attempt ends. The last act also applies to all later attempts. The default is OK.
+	Acts     []Act         `json:"acts,omitempty"`
 	Nap      time.Duration `json:"nap,omitempty"`      // the length of a Snooze, ns
 	Hold     time.Duration `json:"hold,omitempty"`     // each attempt holds the job's group so long, ns
 	Children int           `json:"children,omitempty"` // number of jobs that Child enqueues

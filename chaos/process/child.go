@@ -13,9 +13,9 @@ import (
 )
 
 // Tests and chaos runs start programs such as Redis and nodes, and then kill or freeze them to simulate faults. A
-// Child is one such program. It gets its own process group, so that a signal reaches everything that it has
-// started, and its output goes to a log file that a failed run can show. It begins to run only after the group's
-// watchdog knows of it, so that it cannot outlive the program that started it.
+// Child is one such program. It gets its own process group, so that a kill or a freeze also reaches the processes
+// that it starts, unless they leave that group. Its output goes to a log file that a failed run can show. It begins
+// to run only after the watchdog knows of it, which is the shell that kills all children if this program dies.
 
 // Command says what to run.
 type Command struct {

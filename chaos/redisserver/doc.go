@@ -1,6 +1,6 @@
-// Package redisserver finds, starts, breaks and stops a redis-server or valkey-server. Everything in this
-// repository that needs its own Redis starts it here: the chaos runs, the benchmarks, "kelpie dev" and, through
-// package redistest, the tests.
+// Package redisserver finds, starts, breaks and stops a redis-server or valkey-server. It serves the programs of this
+// repository that need a Redis of their own: the chaos runs, the benchmarks, "kelpie dev" and, through package
+// redistest, the tests.
 //
 // Start starts one server with an append-only file (AOF). StartSentinel starts a master with two replicas, and
 // three Sentinels that watch them. StartCluster starts a Redis Cluster. All these processes belong to a

@@ -56,9 +56,8 @@ func (o Options) withDefaults(ctx context.Context) (Options, error) {
 	return o, fmt.Errorf("neither redis-server nor valkey-server is on the PATH; %s or later is needed", Recommended)
 }
 
-// Server is a Redis that a process group owns. Its methods are safe for concurrent
-// use. Those that change the process (Kill, Restart, Disk, Rollback) run one at a
-// time.
+// Server is a Redis that a process group owns. Its methods are safe for concurrent use. Restart, Disk, Snapshot and
+// Rollback run one at a time, but Kill does not wait for them.
 type Server struct {
 	o     Options
 	group *process.Group

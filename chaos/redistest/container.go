@@ -26,7 +26,8 @@ import (
 
 // On a machine that has Docker but no Redis program, tests get their Redis from a container. This file implements
 // the same operations for a container that a test can apply to a local process: kill, restart, pause and resume.
-// The container keeps its port over a restart, and is removed even if the test program is killed.
+// The container keeps its port over a restart. If the machine has the docker command, the container is removed even
+// if the test program is killed.
 
 // dockerAnswers reports whether a Docker engine answers within 5 s.
 func dockerAnswers() bool {

@@ -19,9 +19,9 @@
 //     published port that stays the same.
 //
 // KELPIE_TEST_BACKEND chooses between "process" and "container", and KELPIE_TEST_REDIS names the program. "make
-// test" sets both. Without them, the package uses a program if there is one, and otherwise Docker. If neither
-// exists, the test is not skipped: it fails and says what to do. The build tag nocontainer leaves out the Docker
-// client, so that tests link faster.
+// test" sets them as needed. Without them, the package uses a program if there is one, and otherwise Docker. If
+// neither exists, the test is not skipped: it fails and says what to do. The build tag nocontainer leaves out the
+// Docker client, so that tests link faster.
 //
 // A server does not survive its test process. If that process is killed by kill -9 on a machine without the docker
 // command, its containers are not removed.

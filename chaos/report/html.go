@@ -96,8 +96,8 @@ func details(v *check.Verdict) (lines []string) {
 	return lines
 }
 
-// counted reports whether a kill counts for the recovery time: Redis was up, a worker was free, and the jobs did
-// run again.
+// counted reports whether a kill counts for the recovery time: no fault of Redis or the network came between, a
+// worker was free, and the jobs did run again.
 func counted(k check.Recovery) bool { return k.RedisUp && k.Free && k.Running > 0 }
 
 // recoveries returns the section about the kills of nodes that held jobs. If there are too many kills, it shows

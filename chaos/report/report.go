@@ -172,7 +172,7 @@ type Fault struct {
 	End     int64    `json:"end"`     // the end of its repair; Begin if none was recorded
 	Held    int      `json:"held"`    // jobs that the targets held when they were hit
 	Sweeper bool     `json:"sweeper"` // a target held the sweeper lock
-	Skipped bool     `json:"skipped"` // it hit nothing; Note says why
+	Skipped bool     `json:"skipped"` // it was left out, or one of its steps failed; Note says why
 	Sick    string   `json:"sick"`    // "before" or "after" if that health check failed (the first one wins), or ""
 	Note    string   `json:"note"`
 
@@ -232,8 +232,8 @@ func (f *Fault) add(s history.FaultEvent, at int64) {
 // processKinds are the kinds of faults that break processes.
 var processKinds = []string{"kill", "term", "term-kill", "stop", "storm", "crash-loop", "rolling", "last-words"}
 
-// target returns what a kind of fault breaks: "redis", "process" or "network". The style sheet has a colour for
-// each of them.
+// target returns the class that gives a kind of fault its colour in the style sheet: "redis", "process", or
+// "network" for all other kinds.
 func target(kind string) string {
 	switch {
 	case slices.Contains(history.RedisKinds, kind):

@@ -9,6 +9,13 @@ import (
 // breakerScenarios test the circuit breakers. A node whose handlers fail while the others do well must pause, but a
 // failure on all nodes must not stop the whole cluster. failing-one and failing-all are the two halves of
 // failing-node, and are short so that the self-test can run them for each planted bug.
+//
+// How to read a scenario:
+//   - cluster(nodes, jobs, duration, options...) sizes the run.
+//   - lasts(kind, target, shortest, longest) is a fault with a random length.
+//   - The two times in once() are the shortest and the longest pause before a fault.
+//   - Bars are upper limits for measured figures. limits() allows no lost job.
+//   - "needs" says how often events must happen for the run to count: "every" means once for each planned fault.
 var breakerScenarios = []Scenario{
 	{
 		Name: "failing-node", Says: "every handler of one node fails, later those of all nodes, and one is killed: a failing node pauses, at least half of the nodes never do, and a healed node works again",
@@ -50,7 +57,7 @@ func steady(d time.Duration) history.Settings {
 }
 
 // oneFails lets the handlers of one node fail for d, while all nodes reload their settings. It then leaves time for
-// the node's last pause, which is at most a second longer than the fault.
+// the last pause that the node's circuit breaker makes, which is at most a second longer than the fault.
 func oneFails(p *planner, d time.Duration) {
 	p.cursor += p.between(sec, 1500*ms)
 	end := p.cursor + 2*d + 6*sec

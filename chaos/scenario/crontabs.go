@@ -7,6 +7,14 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 )
 
+// cronOutages tests what an operator relies on who lets Kelpie's agent ("kelpie cron") run the crontabs of hosts.
+// Each tick, which is a time at which an entry is due, must either succeed or be reported in a notification, even
+// if many things break at once. An all-clear, the notification that a problem has ended, may come only after a
+// success.
+//
+// How to read a scenario:
+//   - cluster(nodes, jobs, duration, options...) sizes the run. With a duration of 0 it lasts as long as its plan.
+//   - "needs" says how often events must happen for the run to count: "every" means once for each planned fault.
 var cronOutages = Scenario{
 	Name: "cron-outages",
 	Says: "three hosts run a crontab while all Redis servers stop for minutes and fail over, an agent is killed, a host is off, one is renamed, a file is blank, a log is blocked, and entries are slow, fail and hang: " +
@@ -40,7 +48,7 @@ func badWeek(p *planner) {
 	add(tick([]int{1, 2, 9}[p.rand.IntN(3)])+p.between(-700*ms, 300*ms), 0, "failover", "redis")
 
 	// One host's entry fails before, during and after the outage. Another host's entry fails once, while Redis is
-	// away, so that only the journal knows of that failure.
+	// away, so that only the agent's local journal knows of that failure.
 	add(0, outage+outageFor+p.between(minute, 2*minute), "cron-entry-fails", failing)
 	add(tick(4+p.rand.IntN(3))-5*sec, 40*sec, "cron-entry-fails", hanging)
 	add(0, p.between(3*minute, 7*minute), "cron-entry-hangs", hanging)
@@ -49,7 +57,8 @@ func badWeek(p *planner) {
 	add(tick(1+p.rand.IntN(7))+p.between(16*sec, 18*sec), p.between(0, 5*sec), "cron-agent-kill", failing)
 	add(tick(0)+p.between(5*sec, 15*sec), p.between(6*minute, 8*minute+20*sec), "cron-host-off", away)
 
-	// The further bad events of hosts. The blank file comes before the outage, so that its own message must explain its ticks.
+	// A log is blocked, a crontab is empty, and a host is renamed. The crontab is empty before the outage, so that
+	// the notification about the outage cannot explain its missing runs.
 	add(0, 0, "cron-log-blocked", hanging)
 	add(tick(0)+25*sec, p.between(100*sec, 2*minute), "cron-file-blank", failing)
 	add(tick(8)+p.between(25*sec, 50*sec), p.between(70*sec, 90*sec), "cron-host-renamed", hanging)

@@ -8,6 +8,12 @@ import (
 // editScenarios test "kelpie jobs edit". A move to another queue takes several steps, so a job could be lost or
 // doubled if the command dies between them. These plans kill only nodes: the run itself starts and kills the
 // command when Work.Edited is set (see chaos/edits.go).
+//
+// How to read a scenario:
+//   - cluster(nodes, jobs, duration, options...) sizes the run.
+//   - Bars are upper limits for measured figures. limits() allows no lost job.
+//   - "needs" says how often events must happen for the run to count.
+//   - Cases are the ids of failures in chaos/cases.md that the scenario tests.
 var editScenarios = []Scenario{
 	{
 		Name: "edits", Says: "jobs are edited and moved, while nodes and the editing command are killed: no job is lost or in two queues, and each runs with its new values",

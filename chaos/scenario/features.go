@@ -9,6 +9,15 @@ import (
 // featureScenarios test unique jobs, capacities, schedules, upgrades, groups and pull workers. Each of these
 // features keeps state of its own in Redis, which a crash or a lost reply could leave wrong. So each scenario uses
 // a load that leans on its feature, and needs proof that the feature's rules were put to the test.
+//
+// How to read a scenario:
+//   - cluster(nodes, jobs, duration, options...) sizes the run.
+//   - lasts(kind, target, shortest, longest) is a fault with a random length. A "holder" is a node that holds jobs.
+//   - The two times in repeat(), once() and p.next() are the shortest and the longest pause before a fault.
+//   - Bars are upper limits for measured figures. limits() allows no lost job, and none() requires a figure to be
+//     0.
+//   - "needs" says how often events must happen for the run to count: "every" means once for each planned fault,
+//     and "half" half as often.
 var featureScenarios = []Scenario{
 	{
 		Name: "unique", Says: "jobs with unique keys fail and are retried, nodes are killed and Redis is set back: a key has one owner, refuses jobs only while it is held, and is gone at the end",
@@ -120,8 +129,9 @@ func askAhead(s *history.Settings) {
 	s.Work.LimitedQueue, s.Work.GroupedQueue, s.Work.Grouped, s.Work.Impatient = "limited", "grouped", 500, 0
 }
 
-// pulled lets n pull workers run the jobs. Of a thousand jobs, "long" run for longer than a lease, and longer than
-// it takes to detect a dead node. The handlers of pull workers enqueue no jobs and do not panic.
+// pulled lets n pull workers run the jobs. The argument "long" says how many of a thousand jobs run for longer than
+// a lease, and longer than it takes to detect a dead node. The handlers of pull workers enqueue no jobs and do not
+// panic.
 func pulled(n, long int) option {
 	return func(s *history.Settings) {
 		s.PullWorkers, s.PullLease, s.Workers = n, 3*sec, 100

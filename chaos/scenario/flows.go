@@ -8,6 +8,13 @@ import (
 // flowScenarios run random flows while nodes die and Redis loses writes. No step may start early, and each flow
 // must end. The judge excuses some things in a flow that ran while Redis lost writes. So those faults come early in
 // the run, and the later flows are judged without any excuse.
+//
+// How to read a scenario:
+//   - cluster(nodes, jobs, duration, options...) sizes the run.
+//   - lasts(kind, target, shortest, longest) is a fault with a random length. A "holder" is a node that holds jobs.
+//   - The two times in repeat(), once() and p.next() are the shortest and the longest pause before a fault.
+//   - Bars are upper limits for measured figures. limits() allows no lost job.
+//   - "needs" says how often events must happen for the run to count.
 var flowScenarios = []Scenario{
 	{
 		Name: "flows", Says: "random flows fail, are retried and cancelled, while nodes are killed, replies are lost and Redis is set back: no step starts early, no flow hangs, and each job counts once",

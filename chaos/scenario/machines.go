@@ -7,9 +7,11 @@ import (
 )
 
 // On three machines, Kelpie promises that no failover undoes a confirmed call. These scenarios let whole machines
-// fail, each with its Redis, its Sentinel and its node. The promise holds only while one machine fails at a time.
-// So the plans leave time after each fault until the reserve is whole, which means that the replicas and Sentinels
-// are ready for another failover.
+// fail, each with its Redis, its Sentinel and its node. The plans leave time after each fault until the "reserve is
+// whole", which means that the replicas and Sentinels are ready for another failover.
+//
+// A fault's For says how long the machine is away. Before the fault, as many replicas as Times says get no writes
+// for the time Delay.
 
 // machineScenarios run on three machines with confirmed replies. The self-test uses the two short ones to find
 // planted bugs.
@@ -88,8 +90,9 @@ func (p *planner) addOnMachine(f history.Fault) {
 	}
 }
 
-// onMachines returns a scenario on three machines. Its load contains every kind of write whose reply somebody acts
-// on, because a failover that undid such a write would do harm.
+// onMachines returns a scenario on three machines, from its name, its description, its duration and its plan. Its
+// load contains many kinds of writes whose reply somebody acts on, because a failover that undid such a write would
+// do harm.
 func onMachines(name, says string, d time.Duration, plan func(*planner)) Scenario {
 	load := func(s *history.Settings) {
 		s.Queues, s.Workers = []string{"a", "b", "pulled"}, 20

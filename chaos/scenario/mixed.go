@@ -8,8 +8,17 @@ import (
 )
 
 // Most scenarios test one kind of fault, but some bugs need one fault to follow another. The scenario "mixed",
-// which is the default of "kelpie chaos run", draws its faults from nearly all kinds. This file also has a short
-// version of it, and the scenarios in which the load or an operator is the main test.
+// which is the default of "kelpie chaos run", draws from most kinds of faults that work with a single Redis server.
+// This file also has a short version of it, and the scenarios in which the load or an operator is the main test.
+//
+// How to read a scenario:
+//   - cluster(nodes, jobs, duration, options...) sizes the run.
+//   - lasts(kind, target, shortest, longest) is a fault with a random length. A "holder" is a node that holds jobs.
+//   - The two times in repeat(), once() and p.next() are the shortest and the longest pause before a fault.
+//   - Bars are upper limits for measured figures. limits() allows no lost job, and none() requires a figure to be
+//     0.
+//   - "needs" says how often events must happen for the run to count.
+//   - Cases are the ids of failures in chaos/cases.md that the scenario tests.
 
 var mixed = Scenario{
 	Name:     "mixed",
@@ -19,7 +28,8 @@ var mixed = Scenario{
 	plan: planMixed,
 }
 
-// smoke is a short run for testing other versions of Redis than the usual one. It meets each kind of recovery once.
+// smoke is a short run for testing other versions of Redis than the usual one. It has each of seven common faults
+// once.
 var smoke = Scenario{
 	Name:     "smoke",
 	Says:     "half a minute: a kill, a kill of the sweeper, a graceful stop, a stop beyond the lease, lost replies, flushed scripts and a restart of Redis",
@@ -38,7 +48,7 @@ var smoke = Scenario{
 }
 
 // planMixed first plans the faults that every run must have, in a random order. It fills the rest of the time with
-// faults of any kind.
+// faults from the list "anything".
 func planMixed(p *planner) {
 	sure := []draw{killHolder, stopLong, killSweeper, dropReply, killHolder, killProducer, fillQueues}
 	p.rand.Shuffle(len(sure), func(i, j int) { sure[i], sure[j] = sure[j], sure[i] })
@@ -106,7 +116,8 @@ func delaying(kind string) draw {
 	}
 }
 
-// lasting is like lasts, but also draws a Delay of messages and a number of Times, which some kinds of fault need.
+// lasting is like the function "lasts", but also draws a Delay of messages and a number of Times, which some kinds
+// of fault need.
 func lasting(kind, aim string, from, to time.Duration) draw {
 	return func(p *planner, _ int) history.Fault {
 		return history.Fault{

@@ -6,6 +6,16 @@ import "github.com/kelpiehq/kelpie/chaos/history"
 // tell a node that has really lost Redis from one that is only slow or misses gossip. The first must lose its jobs
 // to other nodes, and the second must keep them. Two scenarios lose or repeat single commands, which must still
 // count exactly once.
+//
+// How to read a scenario:
+//   - cluster(nodes, jobs, duration, options...) sizes the run.
+//   - lasts(kind, target, shortest, longest) is a fault with a random length. A "holder" is a node that holds jobs.
+//   - The two times in repeat() and p.next() are the shortest and the longest pause before a fault.
+//   - Bars are upper limits for measured figures. limits() allows no lost job, and none() requires a figure to be
+//     0.
+//   - "needs" says how often events must happen for the run to count: "half" means once for every second planned
+//     fault.
+//   - Cases are the ids of failures in chaos/cases.md that the scenario tests.
 var networkScenarios = []Scenario{
 	{
 		Name: "cut-redis", Cases: []string{"C020"},

@@ -9,6 +9,16 @@ import (
 // nodeScenarios test Kelpie's main promise: no accepted job is lost, whichever node dies and whenever it dies. They
 // kill, freeze ("stop") and gracefully end ("term") nodes while Redis and the network stay healthy. Most faults aim
 // at a "holder", a node that holds jobs at that moment, or at the sweeper.
+//
+// How to read a scenario:
+//   - cluster(nodes, jobs, duration, options...) sizes the run. With a duration of 0 it lasts as long as its plan.
+//   - lasts(kind, target, shortest, longest) is a fault with a random length.
+//   - The two times in repeat() and p.next() are the shortest and the longest pause before a fault.
+//   - Bars are upper limits for measured figures. limits() allows no lost job, and none() requires a figure to be
+//     0.
+//   - "needs" says how often events must happen for the run to count: "half" means once for every second planned
+//     fault.
+//   - Cases are the ids of failures in chaos/cases.md that the scenario tests.
 var nodeScenarios = []Scenario{
 	{
 		Name: "kills", Cases: []string{"C002", "C035"},

@@ -8,6 +8,13 @@ import (
 // outputScenarios test the output that a job writes while it runs. A reader that follows the job must end up with
 // the text of the last attempt, even if an old attempt keeps writing or a write arrives twice. The readers are in
 // chaos/followers.go.
+//
+// How to read a scenario:
+//   - cluster(nodes, jobs, duration, options...) sizes the run.
+//   - lasts(kind, target, shortest, longest) is a fault with a random length. A "holder" is a node that holds jobs.
+//   - The two times in repeat(), once() and p.next() are the shortest and the longest pause before a fault.
+//   - Bars are upper limits for measured figures. limits() allows no lost job.
+//   - "needs" says how often events must happen for the run to count.
 var outputScenarios = []Scenario{
 	{
 		Name: "output", Says: "jobs write and callers follow, while their nodes are killed and frozen, and writes lose their reply or arrive twice: each follower ends with the text of the last attempt",

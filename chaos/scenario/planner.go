@@ -23,8 +23,8 @@ const (
 // latest, so that work goes on around it.
 const lastStart = 3 * sec
 
-// needs says how often each event must have occurred for a run to count: see check.Coverage. With fewer the verdict
-// is UNKNOWN. The values every and half depend on the number of planned faults.
+// needs says how often each event (see check.Coverage) must have occurred for a run to count. With fewer the
+// verdict is UNKNOWN. The values "every" and "half" depend on the number of planned faults.
 type needs map[string]int
 
 const (
@@ -36,8 +36,8 @@ const (
 type planner struct {
 	rand     *rand.Rand
 	settings history.Settings
-	foreign  bool
-	end      time.Duration // 0: the plan says how long the run takes
+	foreign  bool          // the Redis is the user's own, so faults of Redis itself are left out
+	end      time.Duration // the duration of the run; 0: it follows from the plan
 
 	cursor time.Duration
 	faults []history.Fault
@@ -88,7 +88,7 @@ func (p *planner) count(kind, aim string) (n int) {
 	return n
 }
 
-// finish sorts and numbers the faults, and turns the needs every and half into numbers.
+// finish sorts and numbers the faults, and turns the needs "every" and "half" into numbers.
 func (p *planner) finish() {
 	slices.SortStableFunc(p.faults, func(a, b history.Fault) int { return int(a.At - b.At) })
 	for i := range p.faults {

@@ -8,7 +8,17 @@ import (
 
 // redisScenarios break Redis itself: it is killed, frozen, full, busy or set back. An outage hits all nodes alike,
 // so it must not get any node declared dead. Where Redis really loses writes, the scenario's Loss says how old a
-// lost job may be. Most of these scenarios cannot run on the user's own Redis.
+// lost job may be. These scenarios cannot run on the user's own Redis.
+//
+// How to read a scenario:
+//   - cluster(nodes, jobs, duration, options...) sizes the run.
+//   - lasts(kind, target, shortest, longest) is a fault with a random length.
+//   - The two times in repeat(), once() and p.next() are the shortest and the longest pause before a fault.
+//   - Bars are upper limits for measured figures. limits() allows no lost job, and none() requires a figure to be
+//     0.
+//   - "needs" says how often events must happen for the run to count: "every" means once for each planned fault,
+//     and "half" half as often.
+//   - Cases are the ids of failures in chaos/cases.md that the scenario tests.
 var redisScenarios = []Scenario{
 	{
 		Name: "redis-kill", Says: "kill -9 and restart of a Redis that syncs each write (appendfsync always): no job is lost, and no loss is announced",

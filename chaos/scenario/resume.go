@@ -9,6 +9,14 @@ import (
 // resumeScenarios test jobs that save their progress or wait for a signal. After a crash, such a job must continue
 // from its last save, and an old attempt must not overwrite what the new one saves. A signal must arrive even if it
 // races with the start of the wait. The jobs themselves are in chaos/load/resume.go.
+//
+// How to read a scenario:
+//   - cluster(nodes, jobs, duration, options...) sizes the run.
+//   - lasts(kind, target, shortest, longest) is a fault with a random length. A "holder" is a node that holds jobs.
+//   - The two times in repeat() are the shortest and the longest pause before a fault.
+//   - Bars are upper limits for measured figures. limits() allows no lost job.
+//   - "needs" says how often events must happen for the run to count: "half" means once for every second planned
+//     fault.
 var resumeScenarios = []Scenario{
 	{
 		Name: "resume", Says: "jobs save after each item and wait for signals, while nodes are killed, frozen and drained, and calls lose their reply or arrive twice: no item is skipped, and no signal is lost",

@@ -9,6 +9,15 @@ import (
 // shardScenarios run on a Redis Cluster of three masters, each with one of the queues. The sessions and the
 // sweeper's lock are on one of those masters, which the faults name as history.ClusterLog. The scenarios show that
 // nodes recover as they do on one Redis, and that the failure of one shard does not stop the queues on the others.
+//
+// How to read a scenario:
+//   - cluster(nodes, jobs, duration, options...) sizes the run.
+//   - lasts(kind, target, shortest, longest) is a fault with a random length. A "holder" is a node that holds jobs.
+//   - The two times in repeat() and p.next() are the shortest and the longest pause before a fault.
+//   - Bars are upper limits for measured figures. limits() allows no lost job, and none() requires a figure to be
+//     0.
+//   - "needs" says how often events must happen for the run to count: "every" means once for each planned fault,
+//     and "half" half as often.
 var shardScenarios = []Scenario{
 	{
 		Name: "cluster-kills", Says: "kill -9 of nodes and of the sweeper on a Redis Cluster: no job is lost, and the jobs soon run on other nodes",

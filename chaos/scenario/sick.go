@@ -8,9 +8,14 @@ import (
 )
 
 // A machine can be sick without being dead: its disk is slow or full, its Redis is starved of CPU, or a power cut
-// has damaged its files. The Sentinels may not notice that, so the keeper must heal or replace the machine. These
-// scenarios make one of three machines sick at a time. One scenario tests the opposite: healthy machines that only
-// look sick must be left alone.
+// has damaged its files. The Sentinels may not notice that, so the keeper, the program that watches each machine,
+// must heal or replace it. These scenarios make one of three machines sick at a time, except that power cuts and
+// filled disks hit all three. One scenario tests the opposite: healthy machines that only look sick must be left
+// alone.
+//
+// onMaster("slow-disk", 30*sec) is the fault "machine-slow-disk" on the master's machine, with 30 s until the next
+// step. The method "lasting" sets the fault's For, and the method "by" its Delay. chaos/fault says what each kind
+// of fault does with them.
 
 // step is a fault, with an estimate of the time until the cluster is ready for another failover. The next step
 // begins after that time.

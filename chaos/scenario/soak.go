@@ -8,9 +8,17 @@ import (
 	"github.com/kelpiehq/kelpie/internal/lab/machines"
 )
 
-// A leak shows only after a long time. A soak therefore runs all features together for an hour, with faults, and
+// A leak shows only after a long time. A soak therefore runs many features together for an hour, with faults, and
 // the judge checks that nothing keeps growing. The extra work and the measurements are in the package chaos/soak.
 // There are two soaks: one on a single Redis, and one on three machines.
+//
+// How to read a scenario:
+//   - cluster(nodes, jobs, duration, options...) sizes the run. With 0 jobs, their number is computed from the
+//     duration.
+//   - lasts(kind, target, shortest, longest) is a fault with a random length.
+//   - The two times in repeat() and p.next() are the shortest and the longest pause before a fault.
+//   - Bars are upper limits for measured figures. limits() allows no lost job.
+//   - "needs" says how often events must happen for the run to count.
 
 var soak = Scenario{
 	Name: "soak", Says: "all features run under ever new names, while nodes are killed and restarted and an operator acts: no job is lost, and nothing keeps growing in Redis or in a node",

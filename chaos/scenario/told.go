@@ -7,6 +7,14 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 )
 
+// standstills tests that "kelpie top" tells the operator when work is not getting done. It causes four troubles
+// that each last for minutes. Meanwhile the run calls "kelpie top" every 5 s, and the judge checks that each
+// trouble was shown in time.
+//
+// How to read a scenario:
+//   - cluster(nodes, jobs, duration, options...) sizes the run. With a duration of 0 it lasts as long as its plan.
+//   - Bars are upper limits for measured figures. limits() allows no lost job.
+//   - "needs" says how often events must happen for the run to count: "every" means once for each planned fault.
 var standstills = Scenario{
 	Name: "standstills",
 	Says: "for minutes each attempt fails, all nodes are drained, all are dead, and Redis refuses writes: kelpie top names the kind, the queues, Redis and the schedule that has lost its ticks",
@@ -21,8 +29,9 @@ var standstills = Scenario{
 	},
 }
 
-// standStill lets each fault last for some looks beyond the time within which it must be reported. The plan depends
-// on these times, so it ignores the option Duration.
+// standStill lets each fault last 20 to 30 s longer than the time within which "kelpie top" must report it, so that
+// several calls of the command fall into that time. The plan depends on these times, so it ignores the option
+// Duration.
 func standStill(p *planner) {
 	const minute = time.Minute
 	add := func(kind, aim string, toldAfter time.Duration) {
@@ -35,7 +44,7 @@ func standStill(p *planner) {
 	p.cursor += p.between(20*sec, 60*sec)
 	add("redis-disk", "redis", minute)
 	p.cursor = killedAt
-	add("kill", "all", 5*minute) // a shorter outage is no problem for the schedule
+	add("kill", "all", 5*minute) // the judge excuses a shorter gap in the ticks of the schedule
 
 	later := []func(){func() { add("drain", "all", 3*minute) }, func() { add("fail-handlers", "all", 2*minute) }}
 	for _, i := range p.rand.Perm(len(later)) {

@@ -55,8 +55,8 @@ type lineTick struct {
 	unix     int64
 }
 
-// runLines runs "kelpie cron" until the context starting has ended, and the jobs of the last ticks have ended too.
-// It records what became of each tick.
+// runLines runs "kelpie cron" until the context "starting" has ended, and the jobs of the last ticks have ended
+// too. It records what became of each tick.
 func (s *Soak) runLines(ctx, starting context.Context) error {
 	folder, err := os.MkdirTemp("", "kelpie-soak-") // the agent refuses a folder that others can change
 	if err != nil {

@@ -18,7 +18,7 @@ const (
 	jobsPerMove = 10
 )
 
-// moveQueue fills and moves the former queue until the context starting ends. After a fault it makes up for the
+// moveQueue fills and moves the former queue until the context "starting" ends. After a fault it makes up for the
 // moves that it missed. So Redis always holds about the same number of ids and receipts of moved jobs, and no
 // change in that number looks like growth.
 func (t *troubles) moveQueue(ctx, starting context.Context) {

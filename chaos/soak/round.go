@@ -56,8 +56,8 @@ const flowFile = `{"step":"first-#","kind":"kind-#","queue":"queue-#","batch":tr
 {"step":"first-#","payload":"ok"}
 {"step":"last-#","kind":"program","queue":"` + NodeQueue + `","payload":1,"inputs":["first-#"]}`
 
-// round is one use of all features. After the first error its calls do nothing, so that the steps need no error
-// checks.
+// round is one use of the features under new names. After the first error its calls do nothing, so that the steps
+// need no error checks.
 type round struct {
 	*Soak
 	ctx    context.Context
@@ -72,7 +72,7 @@ type job struct {
 }
 
 // round does the n-th round. A queue can be removed only 10 minutes after its jobs have ended, so the round gives
-// up on that if the context running ends first.
+// up on that if the context "running" ends first.
 func (s *Soak) round(ctx, running context.Context, n int) error {
 	limited, cancel := context.WithTimeout(ctx, roundTimeout)
 	defer cancel()

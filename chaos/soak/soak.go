@@ -1,6 +1,6 @@
 // Package soak looks for leaks and for harm that shows only in a long chaos run. It adds four things to the run:
 //
-//   - rounds of work that use all features under ever new names (round.go)
+//   - rounds of work that use many features under ever new names (round.go)
 //   - a queue in which several troubles meet, and whose healthy jobs must still complete (troubles.go)
 //   - an agent with a crontab (lines.go)
 //   - readings of what Redis and one node hold, in which the judge looks for growth (usage.go)
@@ -46,12 +46,12 @@ var table = outbox.Table{Dialect: outbox.SQLite}
 
 // Soak is the extra work of one run. It owns an outbox and a receiver of webhooks. Set its fields before Run.
 type Soak struct {
-	API    API   // of the node that no fault hits
-	Nodes  []API // of all nodes; default: only that one
+	API    API   // the API of the node that no fault hits
+	Nodes  []API // the APIs of all nodes; default: only the field API
 	Redis  redis.UniversalClient
 	Prefix string
 	Space  *queue.Client
-	Judged []string // the queues whose keys do not count: they keep their logs and dead jobs
+	Judged []string // the run's main queues; they keep their logs and dead jobs, so their keys are not measured
 
 	Group  *process.Group // runs the agent; nil: there is none
 	Kelpie string         // path of the binary under test

@@ -51,7 +51,7 @@ type healthyJob struct {
 	saved      int // the last item whose save was confirmed
 }
 
-// runTroubles enqueues jobs until the context starting ends. Then it waits for the healthy jobs, and removes all
+// runTroubles enqueues jobs until the context "starting" ends. Then it waits for the healthy jobs, and removes all
 // others.
 func (s *Soak) runTroubles(ctx, starting context.Context) (*evidence.Troubles, error) {
 	t := &troubles{Soak: s, open: map[string]*healthyJob{}, completed: map[string]bool{}}

@@ -160,7 +160,7 @@ const tokensFile = "tokens"
 const namespaceAPIPort = "8080"
 
 // openAPI creates a token and gives each node an HTTP address, if anything in the run calls the API: pull workers,
-// readers of output, or the agents of crontabs.
+// a soak test, readers of output, or the agents of crontabs.
 func (c *Cluster) openAPI() error {
 	if s := c.spec.Settings; s.PullWorkers == 0 && !s.Soak && !s.Crontabs && !s.Work.Written {
 		return nil

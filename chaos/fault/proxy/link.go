@@ -150,8 +150,8 @@ func (l *link) writeCommands() {
 	}
 }
 
-// send writes one command to Redis, unless a shot holds it back or drops it. It returns false if the connection has
-// ended.
+// send writes one command to Redis, unless a Shot (a test's order to harm certain commands) holds it back or drops
+// it. It returns false if the connection has ended.
 func (l *link) send(w *bufio.Writer, raw []byte) bool {
 	if !l.opaque {
 		c := l.p.names.parse(raw)

@@ -1,6 +1,7 @@
-// Package cronhosts runs the hosts of the chaos scenario cron-outages. Each host has a real agent ("kelpie cron"),
-// the same crontab, and its own journal. The package records what an operator would care about: when the programs
-// of the crontab have run, and which notifications have arrived. It asks Kelpie about neither.
+// Package cronhosts runs the hosts of the chaos scenario cron-outages, which tests that no run of a crontab is lost
+// without a notification. Each host has a real agent ("kelpie cron"), the same crontab, and its own journal, the file
+// in which the agent notes its runs. The package records what an operator would care about: when the programs of the
+// crontab have run, and which notifications have arrived. It asks Kelpie about neither.
 //
 // An agent keeps a journal only if it runs under the name of its host. So each agent gets its own host name in a UTS
 // namespace, which needs Linux and root.
@@ -32,10 +33,10 @@ const (
 
 // Options say where the hosts keep their files, and how their agents reach the nodes.
 type Options struct {
-	Dir    string // of the chaos run
+	Dir    string // the folder of the chaos run
 	Group  *process.Group
 	Kelpie string   // the program under test
-	Nodes  []string // the URLs of their HTTP API
+	Nodes  []string // the URLs of the nodes' HTTP API
 	Token  string
 	Space  *queue.Client
 	Listen string      // the IP address on which the receiver of notifications listens
@@ -47,11 +48,11 @@ type Options struct {
 type Hosts struct {
 	o        Options
 	crontab  string   // the folder of the program, with a subfolder for the crontab of each host
-	zone     string   // of the hosts
-	renamed  sync.Map // the present name of a host that has another one now
+	zone     string   // the time zone of the hosts
+	renamed  sync.Map // the present name of each host, by its original name
 	agents   map[string]*process.Service
 	receiver *receiver
-	first    time.Time // the first tick that is judged
+	first    time.Time // the first tick (due time of the crontab) that the judge checks
 }
 
 // Open writes the files of the hosts, and starts the receiver. It starts no agent. The caller must call Close.
@@ -117,7 +118,7 @@ func (h *Hosts) command(host string, args ...string) process.Command {
 func (h *Hosts) NodeArgs() []string { return []string{"--notify", h.receiver.url()} }
 
 // Start starts the agents, and waits until they have set their schedules. It then waits for up to a minute, so that
-// it returns evidence.FirstCronTick before a tick.
+// it returns 10 s (evidence.FirstCronTick) before the first tick.
 func (h *Hosts) Start(ctx context.Context) error {
 	for _, agent := range h.agents {
 		if err := agent.Start(ctx); err != nil {
@@ -150,7 +151,8 @@ func (h *Hosts) StartAgent(ctx context.Context, host string) error { return h.ag
 // Rename gives a host another name from the next start of its agent on.
 func (h *Hosts) Rename(host, name string) { h.renamed.Store(host, name) }
 
-// ConfirmRename does what an operator does who is asked whether a host was renamed.
+// ConfirmRename runs "kelpie cron host" with the host's original name, as an operator does to confirm that the host
+// was renamed.
 func (h *Hosts) ConfirmRename(ctx context.Context, host string) error {
 	c := h.command(host, "host", host)
 	confirm := exec.CommandContext(ctx, c.Program, c.Args...)
@@ -187,8 +189,8 @@ func (h *Hosts) Set(host string, s Switch, on bool) error {
 }
 
 // Finish writes what became of each tick, and stops the agents. It then removes their schedules and unfinished
-// jobs, because the run waits until all queues are empty. Later messages are not recorded: the removal is an act
-// of an operator, and may cause an all-clear.
+// jobs, because the run waits until all queues are empty. Later notifications are not recorded, because this
+// removal may make Kelpie announce that a problem has ended, although no run has succeeded.
 func (h *Hosts) Finish(ctx context.Context) error {
 	h.receiver.stopRecording()
 	err := h.writeTicks(time.Now())

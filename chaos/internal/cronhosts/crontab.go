@@ -13,7 +13,10 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 )
 
-// This file defines the crontab of the hosts, and turns the records of its program into evidence.
+// To judge Kelpie's reports about crontabs, the judge must know independently of Kelpie what has really run. So
+// every entry of the hosts' crontab runs the same shell program, which records its own start and end in a file.
+// This file defines the entries and that program. At the end of a run it joins the records with the ticks (the
+// times at which each entry was due), and writes them into the history.
 
 const (
 	programFile = "program"
@@ -29,11 +32,11 @@ const (
 // entry is one job of the crontab.
 type entry struct {
 	name     string
-	minutes  int           // between two ticks
+	minutes  int           // the time between two ticks
 	seconds  int           // how long a run takes
-	isSerial bool          // overlap=skip instead of the default
-	expect   time.Duration // 0 for the default
-	onAny    bool          // one run in the cluster instead of one on each host
+	isSerial bool          // the entry has overlap=skip, so a tick is skipped while the last run goes on
+	expect   time.Duration // the entry's option "expect"; 0 for the default
+	onAny    bool          // the entry has on=any, so a tick runs on one host and not on each
 }
 
 // file returns the name of the entry's crontab.

@@ -11,7 +11,9 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 )
 
-// receiver takes the place of an operator's chat. It records each notification that the nodes post.
+// receiver takes the place of the chat in which an operator would get Kelpie's notifications. It is an HTTP server
+// that writes each notification into the history of a chaos run, so that the judge can check that the operator was
+// told about each failed or missed run of a crontab.
 type receiver struct {
 	listener  net.Listener
 	server    http.Server
@@ -34,7 +36,8 @@ func listen(ip, path string) (r *receiver, err error) {
 
 func (r *receiver) url() string { return "http://" + r.listener.Addr().String() }
 
-// ServeHTTP answers with an error unless the message is recorded, so that the node sends it again.
+// ServeHTTP records a notification. If it cannot read or record it, it answers with an error, so that the node
+// sends the notification again.
 func (r *receiver) ServeHTTP(w http.ResponseWriter, request *http.Request) {
 	var m evidence.Message
 	err := json.NewDecoder(request.Body).Decode(&m)

@@ -2,7 +2,12 @@ package evidence
 
 import "time"
 
-// Names of Coverage that count what happened to the ticks of crontabs in the scenario cron-outages.
+// The scenario cron-outages tests that each tick of a crontab (a time at which an entry is due) either succeeds or
+// is reported to the operator. The judge needs two records for that, whose types are defined here: what the
+// programs of the crontab really did, and which notifications arrived.
+
+// Events that the scenario can require. They count what happened to the ticks. An all-clear is a notification that
+// a problem has ended.
 const (
 	CronTicks      = "ticks of crontabs"
 	RunsInOutage   = "runs of crontabs without Redis"
@@ -28,7 +33,7 @@ const (
 // CronTick says what became of one tick of a crontab entry, by the records of the entry's own program. Nothing in
 // it comes from Kelpie.
 type CronTick struct {
-	T     int64     `json:"t"` // of the tick
+	T     int64     `json:"t"` // when the tick was due
 	Entry string    `json:"entry"`
 	Host  string    `json:"host,omitempty"` // "" for an entry with on=any, which any host may run
 	File  string    `json:"file"`           // the name of the entry's crontab

@@ -52,10 +52,11 @@ const SickWorker = "sick"
 // Troubles says how the healthy jobs of a soak test have fared in a queue that they share with a sick worker, a
 // tenant whose jobs always fail, and a kind that no worker serves.
 type Troubles struct {
-	Ended     int        `json:"ended"`
-	Repaired  int        `json:"repaired"`
-	SickNamed int        `json:"sick_named"`      // how often the sick worker was seen to be named
-	Harms     []string   `json:"harms,omitempty"` // a sentence for each thing that went wrong
-	Waits     [][2]int64 `json:"waits,omitempty"` // T of enqueue and first start, if 1 s or more apart
-	Moves     [][2]int64 `json:"moves,omitempty"` // T of the start and the end of each move of a whole queue
+	Ended     int      `json:"ended"`
+	Repaired  int      `json:"repaired"`
+	SickNamed int      `json:"sick_named"`      // how often a circuit breaker was seen to blame the sick worker
+	Harms     []string `json:"harms,omitempty"` // a sentence for each thing that went wrong
+	// Waits has pairs of times (T): when a job was accepted and when it first started, if 1 s or more apart.
+	Waits [][2]int64 `json:"waits,omitempty"`
+	Moves [][2]int64 `json:"moves,omitempty"` // T of the start and the end of each move of a whole queue
 }

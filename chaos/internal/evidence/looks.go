@@ -1,9 +1,14 @@
 package evidence
 
+// If work is not getting done, "kelpie top" must tell the operator. To test that, long runs and runs without faults
+// call the command every 5 s, and record the problems that it shows. One such call is a "look". The judge finds the
+// real troubles in the rest of the history, and compares them with the looks.
+
 // LooksFile has a line for each Look.
 const LooksFile = "looks.jsonl"
 
-// Names of Coverage. Each counts the troubles that lasted so long that "kelpie top" had to report them.
+// Events that a scenario can require. Each counts the troubles that lasted so long that "kelpie top" had to report
+// them.
 const (
 	StalledQueues  = "queues that stood still"
 	FailingKinds   = "kinds that only failed"
@@ -13,13 +18,13 @@ const (
 
 // Look is the result of one call of "kelpie top --json".
 type Look struct {
-	T        int64     `json:"t"` // of its start
+	T        int64     `json:"t"` // when the call began
 	End      int64     `json:"end"`
 	Error    string    `json:"error,omitempty"` // what the command has printed if it failed, as it does without Redis
 	Problems []Problem `json:"problems,omitempty"`
 }
 
-// Problem has the fields of a problem that the judge reads.
+// Problem is one problem that the command has shown, with only the fields that the judge reads.
 type Problem struct {
 	Key    string `json:"key"`
 	Rule   string `json:"rule"`

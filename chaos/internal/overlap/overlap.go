@@ -3,7 +3,7 @@
 // checks and then acts can then do its work twice. "kelpie chaos app" runs several copies of the user's
 // application, and uses this package to cause such overlaps on purpose.
 //
-// The package works in the proxies between the copies and Redis, and changes only replies:
+// The package works in the proxies between the copies and Redis, mainly by changing replies:
 //
 //  1. A reply from Redis gives a job to a copy for the first time. The reply is held back, so the job does not
 //     start yet.
@@ -74,8 +74,8 @@ type Pairer struct {
 	stale      map[Job]*staleAttempt
 	unstarted  map[claimID]bool
 	paired     map[string]int // how many pairs each kind has had
-	misses     map[string]int // by kind; see mostMisses
-	aloneHolds int            // see restartHolds
+	misses     map[string]int // by kind: holds in a row for which no second copy came
+	aloneHolds int            // holds in a row while no other copy worked
 }
 
 type claimID struct {
@@ -99,7 +99,7 @@ type exchange struct {
 	reply  store.Reply
 	claims []*jobrun.Claim
 
-	works, bothWork bool // see Options.Works
+	works, bothWork bool // whether the sending copy runs without a fault, and whether another copy does too
 }
 
 // canStart reports whether the copy would start a job at once.
@@ -186,7 +186,7 @@ func (p *Pairer) hold(ctx context.Context, x *exchange) error {
 	return p.keep(ctx, x, 0)
 }
 
-// replaceHeld sets the held reply to next if it is old, and reports whether it did.
+// replaceHeld sets the held reply to "next" if it is still "old", and reports whether it did.
 func (p *Pairer) replaceHeld(old, next *heldReply) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

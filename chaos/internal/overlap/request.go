@@ -34,8 +34,8 @@ func (r Request) session() string { return r.Values[argSession] }
 // hasSlot reports whether an exchange asks for a job that would start at once.
 func (r Request) hasSlot() bool { return r.Values[argWanted] != "0" }
 
-// KindLimits returns how many jobs of each kind an exchange asks for, in the format that Allows takes: "
-// KIND=COUNT" for each kind with a limit.
+// KindLimits returns how many jobs of each kind an exchange asks for, in the format that Allows takes: a space and
+// KIND=COUNT for each kind with a limit.
 func (r Request) KindLimits() string {
 	if !r.hasSlot() {
 		return " " + jobdata.AnyKind + "=0"
