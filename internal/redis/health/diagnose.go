@@ -40,7 +40,8 @@ const (
 	makeRoom     = "delete other files, enlarge the disk, purge jobs, or move the backups in " + DataDir + "/backups elsewhere"
 	manual       = "docs/troubleshoot/sick-machines.md"
 
-	// hours after which a daily backup is overdue: a day, the timer's random delay, and a change to winter time
+	// oldBackup is the age in hours from which a daily backup is overdue. It allows for a day, the timer's random
+	// delay, and a change to winter time.
 	oldBackup    = 30
 	maxClockSkew = 5 * time.Second
 )
@@ -103,6 +104,7 @@ func present(all ...Trouble) []Trouble {
 	return slices.DeleteFunc(all, func(t Trouble) bool { return t.Cause == "" })
 }
 
+// isVague reports whether a symptom with this cause says only that Redis does not work properly, and not why.
 func isVague(c Cause) bool {
 	return slices.Contains([]Cause{Silent, Stopped, Starting, Behind, SlowMaster, Other}, c)
 }

@@ -21,7 +21,7 @@ type Facts struct {
 
 	Disk    Disk `json:"disk,omitzero"`
 	Braking bool `json:"braking,omitempty"` // this master refuses new jobs, since the disks are nearly full
-	// Redis has copied the master's data, but has not written them to a file yet
+	// Stale is true if Redis has copied the master's data, but has not written them to a file yet.
 	Stale  bool     `json:"stale,omitempty"`
 	Fsync  string   `json:"fsync,omitempty"`  // the setting appendfsync
 	Copies int      `json:"copies,omitempty"` // full copies that the master has begun since this replica lost its link
@@ -38,7 +38,7 @@ type Facts struct {
 
 	Waits  Wait   `json:"waits,omitempty"`  // why Redis does not start
 	Damage string `json:"damage,omitempty"` // what is damaged, with WaitsDamaged
-	// how well this replica suits as the next master, while no master serves
+	// Successor says how well this replica would do as the next master. It is set while no master serves.
 	Successor Rank `json:"successor,omitempty"`
 
 	Crashes      int    `json:"crashes,omitempty"`       // ends of Redis within CrashWindow that nobody asked for
@@ -59,10 +59,11 @@ type Facts struct {
 
 // Disk is the file system of Redis's data, in bytes.
 type Disk struct {
-	Size   int64  `json:"size"`
-	Free   int64  `json:"free"`            // including the space of Redis's temporary files
-	Needed int64  `json:"needed"`          // how much must be free for a rewrite and a full copy
-	Error  string `json:"error,omitempty"` // of a test write
+	Size int64 `json:"size"`
+	Free int64 `json:"free"` // including the space of Redis's temporary files
+	// the free space that Redis needs to rewrite its append-only file, and for a full copy
+	Needed int64  `json:"needed"`
+	Error  string `json:"error,omitempty"` // why the keeper's test write has failed
 
 	NoInodes bool `json:"no_inodes,omitempty"`
 }
@@ -70,8 +71,9 @@ type Disk struct {
 // NodeUnit describes the unit kelpie, which runs the machine's own node. It is zero if all is well, and also if
 // an operator has stopped the unit.
 type NodeUnit struct {
-	Restarts  int  `json:"restarts,omitempty"` // by systemd within CrashWindow, if the node keeps crashing
-	HasFailed bool `json:"failed,omitempty"`   // the node has ended with an error, and systemd does not start it again
+	// how often systemd has restarted it within CrashWindow, if it keeps crashing
+	Restarts  int  `json:"restarts,omitempty"`
+	HasFailed bool `json:"failed,omitempty"` // the node has ended with an error, and systemd does not start it again
 }
 
 // Certificate describes the TLS certificate that Kelpie has made for a machine's Redis. It is zero if all is well.
@@ -84,9 +86,9 @@ type Certificate struct {
 type Backup struct {
 	Count int    `json:"count,omitempty"`
 	Hours int    `json:"hours,omitempty"` // the age of the newest backup; without any, how long there has been none
-	Error string `json:"error,omitempty"` // of the last attempt
+	Error string `json:"error,omitempty"` // why the last backup has failed
 
-	Deleted string `json:"deleted,omitempty"` // why some were deleted early
+	Deleted string `json:"deleted,omitempty"` // why some backups were deleted early
 }
 
 // DiskHangs is the error of a test write that does not end.
@@ -110,7 +112,8 @@ type Pace struct {
 const (
 	// Window is the number of seconds that Pace and Facts.Late look back.
 	Window = 20
-	// Slow, Often and Rarely are thresholds for the number of bad seconds within Window.
+	// Slow, Often and Rarely are thresholds for the number of seconds within Window in which a sync or an answer
+	// was slow.
 	Slow, Often, Rarely = 15, 8, 5
 
 	// ManyCopies is the number of Facts.Copies that shows a copy which keeps failing.
@@ -168,7 +171,7 @@ func (w Wait) StandsBack() bool {
 	return w == WaitsEmpty || w == WaitsDamaged || w == WaitsDisk || w == WaitsBehind
 }
 
-// Rank says how well a replica's copy suits a new master.
+// Rank says how suitable a replica is as the new master, judged by its copy of the data.
 type Rank int
 
 // The ranks. A copy that is damaged, empty or not yet read has the rank 0.

@@ -24,7 +24,7 @@ type Machine struct {
 	Node     string    `json:"node"`     // running, draining, suspected, dead, none or unknown
 	Keeper   bool      `json:"keeper"`
 	Disk     *Disk     `json:"disk"`     // nil without a keeper
-	ClockMS  *int64    `json:"clock_ms"` // how far it is ahead of the others; nil if Redis is down
+	ClockMS  *int64    `json:"clock_ms"` // how far its clock is ahead of the median clock; nil if unknown
 	Troubles []Trouble `json:"troubles"` // the cause comes first
 }
 

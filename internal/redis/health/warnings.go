@@ -20,7 +20,8 @@ func (d diagnosis) lacksKeeper() bool {
 	isHeard := slices.ContainsFunc(d.others, func(m Seen) bool { return !m.Gone })
 	allRun := !d.Redis.IsDown() && !slices.ContainsFunc(d.others, func(m Seen) bool { return m.Redis.IsDown() })
 	isOff := d.Redis.Cause == Silent && d.Sentinel.Cause == Silent
-	// that machine's keeper is the one that reports
+	// A keeper with an invalid certificate cannot hear the other keepers. Its error is in the facts, so it is the
+	// keeper that has reported them.
 	cannotHear := slices.ContainsFunc(d.others, func(m Seen) bool { return m.Certificate.Error != "" })
 	return d.Gone && !isOff && !cannotHear && (isHeard || allRun)
 }
@@ -63,7 +64,7 @@ func (d diagnosis) warnings() (all []Trouble) {
 	return all
 }
 
-// nodeName matches the names of nodes that are safe in a command for root: see keptName.
+// nodeName matches the names of nodes that are safe in a shell command, which an operator may run as root.
 var nodeName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*$`)
 
 // WithNodeTrouble adds a warning if the machine's node, which has the given name, takes no jobs. The level is never

@@ -18,8 +18,9 @@ import (
 // refresh asks a further server every 300 ms until one answers.
 //
 // An answer may also come from the wrong cluster, because a server of another cluster can get the address of a
-// former server. Jobs sent there would be lost to this cluster. So an answer counts only if it lists a node id that
-// the client already knows, and each new connection is checked in the same way.
+// former server. Jobs sent there would be lost to this cluster. So after the first answer, an answer counts only if
+// it lists a node id that the client already knows, and each new connection is checked in the same way. The
+// exception is a cluster that was replaced as a whole, which Refresh describes.
 
 // layout is an answer to CLUSTER SLOTS. The first node of a range is its master.
 type layout []redis.ClusterSlot

@@ -19,12 +19,12 @@ import (
 //
 // Suppose that a call to a master fails with a network error. The master is then suspected: further calls to it
 // wait while one check runs, for about a second. If the check gets no answer, the master is "away", and its calls
-// fail at once. Every 250 ms the check is repeated and the layout is refreshed, until the master answers or a
-// replica has taken over its slots.
+// fail at once. Every 250 ms the check is repeated and the cluster is asked for its masters again, until the master
+// answers or a replica has taken over its slots.
 
 const (
 	askNext  = 300 * time.Millisecond // without an answer by then, the next server is asked too
-	askPause = 250 * time.Millisecond // between two refreshes
+	askPause = 250 * time.Millisecond // the pause between two refreshes, or two checks of a master
 )
 
 // topology knows which master has each slot, and which masters do not answer. It asks the cluster only at the first
@@ -32,12 +32,12 @@ const (
 type topology struct {
 	o       Options
 	home    int
-	loading chan struct{}   // one slot: held during the first refresh
+	loading chan struct{}   // a lock, which is held during the first refresh
 	life    context.Context // ends with close
 	end     func()
 	running sync.WaitGroup
 
-	askTimeout   time.Duration // to connect, log in and get the answer to CLUSTER SLOTS
+	askTimeout   time.Duration // the time to connect, log in and get the answer to CLUSTER SLOTS
 	checkTimeout time.Duration
 
 	mu         sync.RWMutex

@@ -28,9 +28,9 @@ import (
 type Address struct {
 	Master             string
 	Sentinels          []string // host:port
-	Username, Password string   // of the Sentinels
+	Username, Password string   // the login at the Sentinels
 	TLS                string   // describes the TLS settings; clients whose settings differ share no connection
-	MovingToTLS        bool     // each port may still be plain: see dialEither
+	MovingToTLS        bool     // the machines are switching to TLS, so any port may still be plain
 
 	// DialTLS wraps each attempt to connect with TLS, and may change its settings or repeat it. It may be nil.
 	DialTLS func(config *tls.Config, connect func(*tls.Config) (net.Conn, error)) (net.Conn, error)
@@ -39,13 +39,13 @@ type Address struct {
 // Handle is the part of a client that knows the Sentinels.
 type Handle struct {
 	address  Address
-	server   redis.Options // as the caller gave them
+	server   redis.Options // the options for the master, as the caller gave them
 	watch    *watch
 	observer atomic.Pointer[Observer]
 }
 
 // Status is an interface for a Handle, which may be nil. Unlike Handle, its type does not lead to *redis.Client,
-// which keeps builds fast: see rediscluster.Commands.
+// for which the compiler would write many wrapper methods in each package that uses the type.
 type Status interface {
 	IsUsed() bool
 	Confirms() bool

@@ -13,12 +13,13 @@ import (
 )
 
 // Redis replies to a write before its replicas have it. If the master dies in that moment, the next master lacks a
-// job that the producer believes to be stored. On three machines, Kelpie therefore confirms each reply before the
+// job that the producer believes to be stored. On three machines, Kelpie therefore confirms a reply before the
 // caller sees it.
 //
-// A hook of go-redis appends PUBLISH and WAIT to each command or pipeline. If both replicas acknowledge, the reply
-// is confirmed. If only one does, the Sentinels must show that they are not promoting the other replica. In any
-// other case the caller gets a LostError, as if the connection had broken. doc.go explains the protocol.
+// A hook of go-redis appends PUBLISH and WAIT to each command or pipeline, except to transactions, to calls marked
+// with Unconfirmed, and to the commands that touchesData rules out. If both replicas acknowledge, the reply is
+// confirmed. If only one does, the Sentinels must show that they are not promoting the other replica. In any other
+// case the caller gets a LostError, as if the connection had broken. doc.go explains the protocol.
 
 const (
 	channel = "kelpie" // the channel of PUBLISH; nobody subscribes to it
@@ -28,7 +29,7 @@ const (
 	waitForOneMS  = 1500
 	waitForBothMS = 100
 
-	judgeTimeout = time.Second
+	judgeTimeout = time.Second // how long a call waits for the verdict of the Sentinels
 )
 
 // LostError says why a reply was not confirmed. The command may have been applied.

@@ -12,8 +12,8 @@
 // # Confirmed replies
 //
 // If the name of the master ends in -confirmed, there must be three servers and three Sentinels. A caller then gets
-// a reply only if the next master is certain to have all data that the command has read or written. Each command or
-// pipeline is followed, on the same connection, by
+// a reply only if the next master is certain to have all data that the command has read or written. With a few
+// exceptions (confirm.go), each command or pipeline is followed, on the same connection, by
 //
 //	PUBLISH kelpie ""
 //	WAIT 2 100

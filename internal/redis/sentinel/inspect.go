@@ -46,7 +46,7 @@ type serverReport struct {
 	isCutShort bool // time ran out, so the replicas had less than catchUp to reach the offset
 
 	ahead *time.Duration // how far its clock is ahead of this process's clock
-	facts []health.Facts // that the keepers have stored
+	facts []health.Facts // the facts that the keepers have stored on this server
 }
 
 // inspection contains the reports of all Sentinels, and of the servers that they name.

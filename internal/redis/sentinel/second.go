@@ -15,7 +15,7 @@ import (
 
 const (
 	skipSecondFor = 5 * time.Second        // after this time, one call tries the second replica again
-	measureEvery  = 250 * time.Millisecond // between two measurements, while the second replica is quick
+	measureEvery  = 250 * time.Millisecond // the time between two measurements, while the second replica is quick
 	slowInARow    = 5                      // after so many slow measurements in a row, it counts as slow
 
 	// slowMargin is how much longer than a question to the Sentinels the second replica may take without being
@@ -38,7 +38,7 @@ type secondReplica struct {
 	mu        sync.Mutex
 	isMissing bool      // it has not answered in time
 	slowRuns  int       // measurements in a row in which the Sentinels would have been quicker
-	next      time.Time // of the next measurement
+	next      time.Time // when the next measurement is due
 }
 
 // plan returns the plan for a call that begins now. sentinelsWork reports whether the Sentinels would confirm a

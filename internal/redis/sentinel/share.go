@@ -20,8 +20,8 @@ import (
 const MaxSharedCall = 64 << 10
 
 const (
-	maxSharedCalls = 256       // in one pipeline
-	maxSharedBytes = 512 << 10 // in one pipeline
+	maxSharedCalls = 256       // the most calls in one pipeline
+	maxSharedBytes = 512 << 10 // the most bytes in one pipeline
 
 	// A pipeline ends at the earliest deadline of its calls. So a call with less time than this is sent alone,
 	// where it cannot cut other calls short.

@@ -15,12 +15,13 @@ import (
 // each Sentinel every 500 ms, each in its own goroutine, and keeps their last answers. When most Sentinels name
 // another server, it cancels the context of the old master, which closes all connections to that server.
 //
-// All clients of a process that have the same address share one watch. It also lets a call ask the Sentinels at
-// once, to confirm a reply that only one replica has acknowledged (judge).
+// The clients of a process that have the same address share one watch, unless they have their own Dialer or
+// OnConnect. The method judge also lets a call ask the Sentinels at once, to confirm a reply that only one replica
+// has acknowledged.
 
 const (
 	askEvery   = 500 * time.Millisecond
-	retryEvery = 200 * time.Millisecond // after a Sentinel has not answered
+	retryEvery = 200 * time.Millisecond // the pause after a Sentinel has not answered
 )
 
 // watch is what a process knows about one set of Sentinels. Its goroutines run only while a connection or a call
@@ -33,7 +34,7 @@ type watch struct {
 	holders int
 	handle  *Handle // the handle of the newest holder, which says how to connect
 	stop    context.CancelFunc
-	askNow  []chan struct{} // by Sentinel; one slot each
+	askNow  []chan struct{} // by Sentinel: wakes its goroutine to ask at once
 	answers []answer        // by Sentinel
 	changed chan struct{}   // closed at the next answer
 	master  *master         // nil until a Sentinel has named one

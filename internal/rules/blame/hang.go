@@ -42,9 +42,9 @@ func (r Runs) StandsStill(now Millis) bool { return now-r.LastEnd > MinOverdue+c
 
 // Hang collects the evidence that one taker hangs with one kind in one queue.
 type Hang struct {
-	Starts      []Millis // of the overdue attempts, sorted
+	Starts      []Millis // the start times of the overdue attempts, sorted
 	HoldsLimit  bool     // the overdue attempts use up the queue's whole concurrency limit
-	HoldsGroups bool     // they occupy the groups of the waiting jobs, and the kind stands still
+	HoldsGroups bool     // they block the groups of the waiting jobs, and Runs.StandsStill is true
 	GoodStart   Millis   // the newest start of an attempt that this taker has completed
 
 	since Millis // all of the evidence has held since then
@@ -55,12 +55,14 @@ type Hang struct {
 func (h *Hang) HoldsQueue() bool { return h.HoldsLimit || h.HoldsGroups }
 
 // IsNamed reports whether operators should be told that the taker hangs. Call it every few seconds, because the
-// evidence must last for confirmAfter. Some other taker must be good, and one of two cases must apply:
+// evidence must last for confirmAfter. r is the taker's record of failed and overdue attempts, and v sums up the
+// other takers. At least one other taker must be healthy (Verdict.Good), and one of two cases must apply:
 //
-//   - The taker has at least three overdue attempts, its streak has reached the threshold, and a job that started
-//     after the third of them has completed.
-//   - Its overdue attempts block the queue, and the newest completed job ran on another taker. The last completion
-//     was at most a minute before the first overdue attempt began, or later.
+//   - The taker has at least three overdue attempts, and a job that started after the third of them has completed.
+//     Its points for failed and overdue attempts must also have reached v.Threshold, which rises if the other
+//     takers have such attempts too.
+//   - Its overdue attempts block the queue, and the newest completed job ran on another taker. The kind must also
+//     have worked recently: some job has completed since one minute before the first overdue attempt began.
 func (h *Hang) IsNamed(now Millis, r *Streak, v Verdict, runs Runs) bool {
 	isOvertaken := len(h.Starts) >= HangFrom && r.length() >= v.Threshold && runs.NewestStart > h.Starts[HangFrom-1]
 	stopsOthers := len(h.Starts) > 0 && h.HoldsQueue() && runs.NewestStart > h.GoodStart && runs.LastEnd > h.Starts[0]-minute

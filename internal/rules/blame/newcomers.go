@@ -7,7 +7,8 @@ import "slices"
 // would never open. So takers that start after a crash also share one streak.
 //
 // Suppose that vm3:100 crashes, which begins the shared streak. Its successor vm3:101 becomes a member, and crashes
-// too. With two crashes the shared streak is doubtful, so vm3:102 is judged by it from its start.
+// too. Two crashes make the shared streak "doubtful": it is too long for a healthy taker. So vm3:102 is judged by
+// that streak from its start.
 
 // Newcomers is the name under which the shared streak is stored.
 //

@@ -5,16 +5,18 @@ import "reflect"
 // To tell a broken taker (a node or a pull worker) from a healthy one, the circuit breakers keep a streak for each
 // taker and kind. The streak adds up points for the misses (failed attempts) since the taker last completed a job
 // of the kind. An error is 1 point, and a timeout or a crash is 5. For example, five errors and a timeout are 10
-// points, which make the taker doubtful. One completed job ends the streak.
+// points, which make the taker "doubtful": it no longer counts as healthy, or "good". One completed job ends the
+// streak.
 //
 // The takers share their streaks through Redis, so that each can compare itself with the others (see compare.go).
-// If a taker has too many points in that comparison, it is behind, and its streak also records its pauses.
+// If a taker has too many points in that comparison, it is "behind" and pauses the kind. Its streak then also
+// records these pauses.
 
 // The points of a miss. A timeout or a crash costs far more time than an error, and is rarer. Two crashes must be
 // enough to make a taker doubtful, because a third crash makes the job dead.
 const (
-	ErrorPoints = 1 // also of a discard
-	CrashPoints = 5 // also of a timeout, and of an overdue attempt
+	ErrorPoints = 1 // for an error or a discard
+	CrashPoints = 5 // for a crash, a timeout or an overdue attempt
 
 	// DoubtfulFrom is the length of a streak from which a taker no longer counts as good.
 	DoubtfulFrom = 10
@@ -24,8 +26,8 @@ const (
 	firstPause   = second
 	longestPause = 30 * second
 
-	peakKept = minute      // how long Overdue and Leaves are kept after ViewedAt
-	viewKept = 30 * second // how long the fields that ViewedAt dates are kept
+	peakKept = minute      // how long Peak and CompletedAt are kept
+	viewKept = 30 * second // how long Overdue, Leaves and LeavesSince are kept after ViewedAt
 
 	// These three count from the last miss, and twice the duration of that miss is added to each.
 	openFor    = minute      // the breaker stays open
@@ -36,12 +38,12 @@ const (
 // Streak is the recent record of one taker with one kind. Redis stores it as JSON. Its slice and its maps are
 // always replaced and never changed in place, so a copy of a Streak is independent of the original.
 type Streak struct {
-	Points    int    `json:"points,omitempty"`    // of the misses since the last completion
-	Began     Millis `json:"began,omitempty"`     // the start of the first of them
-	MissedAt  Millis `json:"missed_at,omitempty"` // the end of the last one
-	Took      Millis `json:"took,omitempty"`      // its duration
-	Queue     string `json:"queue,omitempty"`     // of its job
-	Error     string `json:"error,omitempty"`     // the first line of its error
+	Points    int    `json:"points,omitempty"`    // the points of the misses since the last completion
+	Began     Millis `json:"began,omitempty"`     // when the first of these misses started
+	MissedAt  Millis `json:"missed_at,omitempty"` // when the last miss ended
+	Took      Millis `json:"took,omitempty"`      // how long the last miss took
+	Queue     string `json:"queue,omitempty"`     // the queue of the last miss
+	Error     string `json:"error,omitempty"`     // the first line of the last miss's error
 	IsCrash   bool   `json:"is_crash,omitempty"`
 	IsDiscard bool   `json:"is_discard,omitempty"`
 
@@ -133,7 +135,8 @@ func (r *Streak) hasMissedWithin(now, age Millis) bool {
 // attempt has crashed too, the same crash has ended both, so it counts only once.
 func (r *Streak) HasCrashedSince(start Millis) bool { return r.IsCrash && start < r.MissedAt }
 
-// HasMissedLately reports whether the last miss is recent enough to keep the taker's breaker open: see openFor.
+// HasMissedLately reports whether the last miss is recent enough to keep the taker's breaker open. It may be a
+// minute old, plus twice its own duration.
 func (r *Streak) HasMissedLately(now Millis) bool { return r.hasMissedWithin(now, openFor) }
 
 // SetBehind notes the result of a comparison. newestStart is the latest start of a completed job of the kind.

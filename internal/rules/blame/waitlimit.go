@@ -14,7 +14,7 @@ import (
 // Patience measures this wait.
 
 const (
-	secondOpinionFor = 5 * second  // how long a good taker leaves jobs to others
+	secondOpinionFor = 5 * second  // how long a healthy taker leaves jobs to others
 	stillAfter       = 30 * second // after this time without a completion, the others may be unable to take a job
 
 	admitWithin = second      // a job is started or handed back within this time of its claim
@@ -34,13 +34,14 @@ func (f *Failures) areSeveral(now Millis) bool { return isWithin(now, f[0], miss
 
 // Patience limits how long a taker leaves jobs at risk to others.
 //
-//   - A good taker waits 5 s (secondOpinionFor), and then takes all of these jobs.
-//   - A doubtful taker waits as long as its streak of misses has lasted, and at least 30 s (stillAfter). Each
-//     completion on another taker restarts that wait. It then tries one job. So a broken taker tries fewer and
-//     fewer jobs, because its streak keeps growing.
-//   - If the taker has several Failures, its wait begins only after good takers have finished the jobs of the queue
-//     that they were already running. This covers a taker that fails half of its jobs, or spreads its failures over
-//     many kinds. Such a taker never becomes doubtful, and would otherwise make healthy jobs dead.
+//   - A good (healthy) taker waits 5 s (secondOpinionFor), and then takes all of these jobs.
+//   - A doubtful taker, which has many misses (failed attempts) in a row, waits as long as that streak of misses
+//     has lasted, and at least 30 s (stillAfter). Each completion on another taker restarts that wait. It then
+//     tries one job. So a broken taker tries fewer and fewer jobs, because its streak keeps growing.
+//   - If the taker has failed three different jobs within an hour (Failures), its wait begins only after good
+//     takers have finished the jobs of the queue that they were already running. This covers a taker that fails
+//     half of its jobs, or spreads its failures over many kinds. Such a taker never becomes doubtful, and would
+//     otherwise make healthy jobs dead.
 type Patience struct {
 	began, notedAt Millis // the first and the last request of this wait
 	countsFrom     Millis

@@ -7,6 +7,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
+// An operator who retries or removes all dead jobs of one cause needs a short name for that cause, because its text
+// is too long to type. The name is a code of 8 characters, which is computed from the job's kind and the Text of
+// its error.
+
 // Of returns the values that DeadGroup.Cause and DeadGroup.Error have for a job with this kind and this last
 // error.
 func Of(kind, lastError string) (code, text string) {

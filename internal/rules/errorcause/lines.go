@@ -3,9 +3,10 @@
 // [Line] picks the lines that say what went wrong. [Text] also removes what differs from job to job, so that
 // jobs which have failed for the same cause get the same text.
 //
-// Operators retry and remove all jobs of a cause at once. So where an error leaves a doubt, the rules rather make
-// two causes of one than one cause of two. The code of a cause is a hash of its Text, and users keep such codes in
-// silences. So a change of the rules should keep the Text of each error that they already group well.
+// Operators retry and remove all jobs of a cause at once. So in a doubtful case, the rules would rather split one
+// cause into two than merge two causes into one. The code of a cause is a hash of its Text and the job's kind, and
+// users keep such codes in silences, which mute notifications. So a change of the rules should keep the Text of
+// each error that they already group well.
 package errorcause
 
 import (
@@ -25,7 +26,7 @@ const (
 	// start of a long text, also reach the last line.
 	maxLeadIn = 100
 
-	gap = " … " // between lines of the same error
+	gap = " … " // joins the lines that are picked from one error
 )
 
 var (
@@ -43,8 +44,8 @@ var (
 	// traceHead matches the line with which Python and Node.js begin to report an exception.
 	traceHead = regexp.MustCompile(`^Traceback \(most recent call last\):$|^\S*[/.]\S*:[0-9]+$`)
 
-	// otherException matches the lines that do the job of jobdata.ExceptionLine in Go, and for the inner errors of Node.js
-	// and Java.
+	// otherException matches the lines that name a failure and that jobdata.ExceptionLine does not match: a panic
+	// or fatal error of Go, and the inner errors of Node.js and Java.
 	otherException = regexp.MustCompile(`^(?:panic|fatal error|Caused by|\s+\[cause\]): `)
 
 	// footer matches the lines that Node.js, Rust and "go run" print after any failure.
@@ -78,7 +79,8 @@ func FirstLine(text string) string {
 	line = strings.TrimSpace(line)
 	exception := strings.TrimSpace(jobdata.ExceptionLine.FindString(rest))
 	name, _, _ := strings.Cut(exception, ":")
-	if !strings.HasPrefix(line, exception[strings.LastIndex(name, ".")+1:]) { // a pull worker begins with it, without its module
+	// a pull worker's first line begins with the exception, without its module
+	if !strings.HasPrefix(line, exception[strings.LastIndex(name, ".")+1:]) {
 		line += " " + exception
 	}
 	return strings.TrimSpace(line)

@@ -5,6 +5,10 @@ import (
 	"strings"
 )
 
+// Jobs that fail for the same cause rarely have the same error: one says "order 4711 not found", and the next
+// "order 4712 not found". To group them, Text replaces the parts that differ from job to job, so that both become
+// "order # not found".
+
 // maxLine is how many bytes Text keeps of each line.
 const maxLine = 200
 

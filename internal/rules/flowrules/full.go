@@ -1,8 +1,9 @@
 package flowrules
 
-// This file limits the enqueues of a flow while Redis is out of memory. A full Redis refuses enqueues, so a
-// running flow could never finish. Passes therefore bypass the memory limit, but keep only 100 jobs of the flow
-// in its queues at a time, so that a large batch does not use up even more memory.
+// This file limits the enqueues of a flow while Redis is out of memory. A full Redis refuses enqueues, so a running
+// flow could never finish. The sweeper's passes (its units of work on one flow) therefore bypass the memory limit,
+// but keep only 100 jobs of the flow in its queues at a time, so that a large batch does not use up even more
+// memory.
 //
 // For example, passes have taken 500 jobs to enqueue, and Redis has refused 440 of them. Taken returns 500.
 // After a scan has counted the 440 missing jobs, the flow knows that 60 jobs are in the queues, and Room allows

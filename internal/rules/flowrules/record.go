@@ -104,8 +104,8 @@ func (f *Flow) Started() (steps int) {
 	return steps
 }
 
-// timesOf parses the field "retried", and returns the times of the items with the given letter, by step. For "
-// r2=1000 d3=2000" and the letter "r", it returns {2: 1000}.
+// timesOf parses the field "retried", and returns the times of the items with the given letter, by step. For the
+// items "r2=1000 d3=2000" and the letter "r", it returns {2: 1000}.
 func timesOf(items, letter string) (times map[int]int64) {
 	for item := range strings.FieldsSeq(items) {
 		if rest, ok := strings.CutPrefix(item, letter); ok {

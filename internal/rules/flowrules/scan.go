@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-// This file decides which jobs a pass handles, and when a flow gets its next pass.
+// This file decides which jobs a pass handles, and when a flow gets its next pass. A pass is one unit of the
+// sweeper's work on one flow.
 //
 // A queue announces the end of each job of a flow, but an announcement can be lost, and so can an enqueue. So
 // the sweeper also scans: it compares all unfinished jobs of the flow with their queues, 500 in each pass. For
@@ -14,8 +15,8 @@ import (
 // scanned soon, and the pauses between its scans then grow: 1 s, 2 s, 4 s and so on, up to a minute.
 //
 // A failed flow may wait for months until somebody retries it, and there may be very many such flows. So the pauses
-// of a failed flow grow up to an hour, and then its scans end. A request of a user or the end of one of its jobs
-// gives the flow its next pass.
+// of a failed flow grow up to an hour, and then its scans end, unless it blocks a strict group. A request of a user
+// or the end of one of its jobs gives the flow its next pass.
 
 // PageJobs is the most new jobs that one pass enqueues, and also the most jobs that one pass scans.
 const PageJobs = 500

@@ -2,7 +2,8 @@ package flowrules
 
 import "slices"
 
-// This file spares the scans of a flow that only waits for its jobs.
+// This file spares the scans of a flow that only waits for its jobs. In a scan, the sweeper compares all unfinished
+// jobs of the flow with their queues.
 //
 // Suppose that the only running step of a flow has 1,000 jobs, and all of them are in their queue. The queue
 // announces the end of each job, so a scan each minute would find nothing new. The flow therefore sleeps: its next
@@ -20,8 +21,9 @@ const (
 // Watched are still unfinished in their queues. One job of each step is enough, because a step cannot end before
 // that job has ended. It is the step's last job, because a Redis that loses writes loses the latest ones.
 //
-// The jobs of some steps need scans while they wait for a worker: see sleepsUntil. A flow with such a step sleeps
-// only if all its unfinished jobs are delayed, and the sweeper then checks that the watched jobs are still delayed.
+// Some steps need scans while their jobs wait for a worker, for example a step with several unfinished jobs in an
+// ordered group (sleepsUntil has all cases). A flow with such a step sleeps only if all its unfinished jobs are
+// delayed, and the sweeper then checks that the watched jobs are still delayed.
 type Sleep struct {
 	Asleep  bool         `json:"asleep,omitempty"`
 	Delayed int          `json:"delayed,omitempty"` // how many jobs the current or the last scan has found delayed

@@ -52,7 +52,7 @@ const (
 const (
 	MaxSteps = 200
 	MaxJobs  = 1_000_000 + MaxSteps // a batch of a million fits beside the other steps
-	MaxBytes = 256 << 20            // of all payloads
+	MaxBytes = 256 << 20            // the total size of all payloads
 
 	DefaultRetention = time.Hour
 	MinRetention     = 10 * time.Minute   // Redis accepts an enqueue up to 5 minutes late, and its id must still be taken
@@ -108,7 +108,7 @@ func (p *Plan) Find(name string) int {
 // Status is the part of a flow that changes. Only the sweeper writes it: see record.go.
 type Status struct {
 	Steps      []Progress `json:"progress"`
-	Bytes      int        `json:"bytes"`           // of all payloads
+	Bytes      int        `json:"bytes"`           // the total size of all payloads
 	Round      int64      `json:"round,omitempty"` // the time of the last retry, or 0 before the first retry
 	Mark       string     `json:"mark,omitempty"`  // the token of the last client request that Note has applied
 	FinishedAt int64      `json:"finished,omitempty"`

@@ -44,7 +44,7 @@ func (p Piece) End() int64 { return p.Offset + int64(len(p.Text)) }
 // empty buffer. A Buffer is not safe for concurrent use.
 type Buffer struct {
 	head, tail Piece
-	size       int64  // of all that was added
+	size       int64  // how many bytes were added in all
 	split      []byte // the first bytes of a character whose rest is not written yet
 	room       []byte // reused for the tail of a large output, to spare the garbage collector
 }

@@ -6,10 +6,14 @@ import (
 	"github.com/dustin/go-humanize"
 )
 
-// CutNote is the line that stands for so many missing bytes.
+// People read a job's output on a page, in a file or in a terminal. The stored text cannot be shown as it is: it
+// may have gaps, and it contains the carriage returns and control sequences with which programs draw progress bars
+// and colors. This file turns that text into plain lines, with a note for each gap.
+
+// CutNote returns the line that is shown in place of missing output of this size.
 func CutNote(bytes int64) string { return "[" + humanize.IBytes(uint64(bytes)) + " left out]" }
 
-// DeletedNote is the line that stands for output that the sweeper has deleted.
+// DeletedNote returns the line that is shown in place of output that the sweeper has deleted.
 func DeletedNote(bytes int64) string {
 	return "[" + humanize.IBytes(uint64(bytes)) + " of output deleted to make room in Redis]"
 }

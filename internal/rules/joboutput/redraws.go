@@ -20,15 +20,15 @@ type RedrawFilter struct {
 	To io.Writer // its errors are ignored
 
 	held    []byte   // the redraws of the current line that still show; each begins with a carriage return
-	redraws []redraw // those in held, apart from the last one, which may still grow
-	start   int      // of the last redraw in held
+	redraws []redraw // the redraws in held, apart from the last one, which may still grow
+	start   int      // where the last redraw begins in held
 	measure line
 	out     []byte
 }
 
 type redraw struct {
-	start   int // in held
-	columns int // that it writes or erases
+	start   int // where it begins in RedrawFilter.held
+	columns int // how many columns it writes or erases
 }
 
 // maxHeld bounds the memory of a RedrawFilter. A longer text is no progress bar, and is passed on.
@@ -80,8 +80,8 @@ func (f *RedrawFilter) add(text []byte) {
 	}
 }
 
-// dropOverwritten follows the end of a redraw, and drops the earlier redraws that it covers completely.
-// A longer one stays, because its end still shows.
+// dropOverwritten is called at the end of a redraw, and drops the earlier redraws that this one covers completely.
+// A longer redraw stays, because its end still shows.
 func (f *RedrawFilter) dropOverwritten() {
 	if len(f.held) == 0 {
 		return
@@ -124,7 +124,7 @@ func (f *RedrawFilter) send() {
 type ProgramWriter struct {
 	mu          sync.Mutex
 	filter      RedrawFilter
-	passed      int // of the first HeadSize bytes
+	passed      int // how many of the first HeadSize bytes have been passed on
 	filterStart time.Time
 	timer       *time.Timer // runs while the filter holds text back
 }

@@ -31,15 +31,16 @@ const (
 	// alertAfter is how long an outage must last. A failover or a restart of Redis takes less time.
 	alertAfter = time.Minute
 
-	endAfter = 10 * time.Second // without the outage, so that a Redis that crashes again and again is one outage
-	settle   = 5 * time.Second  // from drawing a ticket until its use
+	// Redis or the nodes must be back for this long, so that repeated crashes count as one outage
+	endAfter = 10 * time.Second
+	settle   = 5 * time.Second // the wait between drawing a ticket and using it
 
-	firstPause   = 5 * time.Second // after a failed message; it doubles with each further failure
+	firstPause   = 5 * time.Second // the pause after a failed message; it doubles with each further failure
 	longestPause = 2 * time.Minute
-	giveUpAfter  = time.Hour // on an all-clear that cannot be sent
+	giveUpAfter  = time.Hour // after this time, an all-clear that cannot be sent is dropped
 
-	// longestLook is the most that the time between two looks adds to an outage. A longer gap means that the
-	// process was paused, and has seen nothing meanwhile.
+	// longestLook is the most that the time between two calls of Look adds to an outage. A longer gap means that
+	// the process was paused, and has seen nothing meanwhile.
 	longestLook = 10 * time.Second
 )
 
@@ -99,7 +100,7 @@ type Alarm struct {
 	downFor   time.Duration // since downSince, without pauses of the process
 	upSince   time.Time     // zero while the outage lasts
 
-	wanted  Report // the message for which the process stands in line, or rests
+	wanted  Report // the message that the process wants to send
 	drawnAt time.Time
 	pause   time.Duration
 	retryAt time.Time
