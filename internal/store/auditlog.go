@@ -19,7 +19,7 @@ import (
 // AuditEntry is an entry of the audit log.
 type AuditEntry struct {
 	At     time.Time `json:"at"`   // by Redis's clock; Record sets it
-	Who    string    `json:"who"`  // the name of a token, cli:USER@HOST, node:NAME or http-open
+	Who    string    `json:"who"`  // the name of a token, cli:USER@HOST, node:NAME, http-open or Sentinel
 	What   string    `json:"what"` // one of the constants below
 	Queue  string    `json:"queue,omitempty"`
 	Target string    `json:"target,omitempty"` // a job id, flow, group, node, schedule or rule

@@ -167,7 +167,7 @@
 //   - A job that was rescheduled out of fifo and is due again runs before the jobs in fifo. A reschedule leaves a
 //     waiting job where it is if the new time is not later than now.
 //   - If revive.lua delays a job, the log of package logstore shows two moves: revive and reschedule.
-//   - A full Redis refuses new jobs, flows, schedules and signals, and the scripts revive, reschedule, edit and
-//     arrive. Other scripts begin their writes with an opener, and other writes go through Store.Force: see
-//     fullredis.go.
+//   - A full Redis refuses new jobs, flows, schedules and signals, and the scripts revive, reschedule, edit, link
+//     and account. Scripts that must work then begin their writes with an opener, and plain writes go through
+//     Store.Force: see fullredis.go.
 package store

@@ -8,8 +8,9 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
-// This file contains what a call by id needs to follow a job that an operator has moved to another queue: the links
-// between queues in Redis, and the types with which callers limit the search. Package jobstore does the search.
+// An operator can move a job to another queue, while callers still ask for it by its old queue and its id. Such a
+// call must find the job, but must not reach a queue that the caller may not use. So Redis records between which
+// queues jobs were moved (Link), and a caller can limit the search (Reach). Package jobstore does the search.
 
 // MovedError is the ErrNoJob of a job that was moved to another queue.
 type MovedError struct {

@@ -125,9 +125,9 @@ func (c Store) WriteStreaks(ctx context.Context, all map[string]Streaks) error {
 const crashSample = 32
 
 // CountCrash records the crash of a node, for each kind that the node itself was running. It adds the crash to the
-// node's streak. If the node belongs to the shared streak blame.Newcomers, it adds the crash there too. held lists
-// the jobs of the dead session by queue. Call CountCrash before these jobs are recovered, so that the node or
-// worker that gets them next knows of the crash.
+// node's streak. It also adds the crash to the shared streak blame.Newcomers, if that streak is empty or the node
+// is one of its members. held lists the jobs of the dead session by queue. Call CountCrash before these jobs are
+// recovered, so that the node or worker that gets them next knows of the crash.
 func (c Store) CountCrash(ctx context.Context, node string, held map[string][]string) error {
 	misses := map[string]blame.Miss{}
 	for queue, ids := range held {
@@ -175,8 +175,9 @@ func (c Store) CountCrash(ctx context.Context, node string, held map[string][]st
 	return c.WriteStreaks(ctx, all)
 }
 
-// LeftBy returns the nodes and pull workers that leave this waiting job to others, sorted. They do so if the job is
-// at risk, and others do better with its kind: see package blame.
+// LeftBy returns the nodes and pull workers that leave this waiting job to others, sorted. They do so only if the
+// job has crashed or is down to its last attempt, and another attempt elsewhere is more likely to complete it.
+// blame.Verdict.Leaves has the rule.
 func (c Store) LeftBy(ctx context.Context, queue, id string) (takers []blame.Taker, _ error) {
 	claims, err := jobrun.Resume(ctx, c.Store, queue, []string{id}, []string{""})
 	if err != nil || !jobrun.RiskOf(claims[0]).IsAtRisk() {

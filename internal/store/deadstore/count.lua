@@ -4,9 +4,12 @@
 --       then 2 per queue: the name of a function below, and its input
 -- REPLY OK ms replies (one per queue, from the first on as far as the work goes) failed (numbers of the queues that have
 --       a key of the wrong type)
--- WHY   KEYS, ARGV and REPLY have the form of survey.lua in package overview, which also calls this script. work
---       estimates microseconds, and keeps a call short. All writes may fail, because a summary must also work on a
---       full Redis and for a user who may only read.
+-- WHY   A summary of a queue's dead jobs by cause may have to read a million jobs, so it works in short steps.
+--       counter.go decides which step comes next, and each function in the table step does one of them.
+--
+--       KEYS, ARGV and REPLY have the form of survey.lua in package overview, which also calls this script. The
+--       variable work estimates the microseconds that a call has used, and keeps the call short. All writes may fail,
+--       because a summary must also work on a full Redis and for a user who may only read.
 local step, work, maxwork = {}, 0, 800
 
 local function is_written(...)
@@ -68,8 +71,9 @@ function step.ids(input, dead)
   return {list, size}
 end
 
--- jobs gets ids. For the first of them it returns three values each: the header or '', the last failure or all failures
--- after a crash, and 1 if the job has saved a value.
+-- step.jobs gets a list of ids, and reads as many of them as the limit of work allows. It returns three values for
+-- each job: its header or '', its last failure (or all its failures after a crash), and 1 if the job has saved a
+-- value.
 function step.jobs(input, _, jobs, tries, _, saved)
   local out = {}
   for id in string.gmatch(input, '%S+') do

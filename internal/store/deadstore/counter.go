@@ -26,7 +26,7 @@ import (
 
 const (
 	bytesPerSecond = 200_000 // Pause returns one second for so many bytes of stored counts
-	jobsPerStep    = 160     // as many as count.lua reads in one call
+	jobsPerStep    = 160     // the most jobs that one call of count.lua is asked to read
 	saveAfter      = 20_000  // a pass saves after so many jobs, so that an interrupted pass keeps its work
 )
 

@@ -16,13 +16,13 @@ import (
 
 const (
 	chunkJobs = 1000    // the most jobs in a chunk
-	maxStored = 8 << 20 // bytes; only hundreds of thousands of different causes need more
+	maxStored = 8 << 20 // the most bytes that are stored; only hundreds of thousands of causes need more
 )
 
 // counts is the value of the key causes, as compressed JSON.
 type counts struct {
-	Edits    string // the first value of history_of in count.lua, when the last pass began
-	Removals int64  // its second value
+	Edits    string // changes when dead jobs are edited or arrive from another queue
+	Removals int64  // how many dead jobs were ever retried or deleted, when the last pass began
 	Chunks   []*chunk
 }
 

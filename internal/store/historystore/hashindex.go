@@ -25,9 +25,11 @@ import (
 var searchedForEachJob = []string{"minutes", "senders", "holders", "active"}
 
 const (
-	busyMinute  = 100 // jobs enqueued or completed in a minute; with fewer, the search costs less than the index
-	shortList   = 32  // fields; to search so few is as quick as an index
-	longestList = 512 // fields; Redis builds an index by itself beyond that
+	// a queue is busy from this many jobs enqueued or completed in a minute; with fewer, the search costs less than
+	// the index
+	busyMinute  = 100
+	shortList   = 32  // to search this many fields is as quick as an index
+	longestList = 512 // Redis builds an index by itself for a hash with more fields
 )
 
 // indexHashes makes Redis index the hashes of some queues. It ignores errors, because a missing index only

@@ -50,7 +50,7 @@ var rings = [...]ring{hourRing: {1, 60}, dayRing: {15, 96}, weekRing: {60, 168},
 const (
 	ratesKept    = 7 * 24 * time.Hour
 	minutesKept  = 60 // for how many minutes the hash minutes keeps a counter
-	waitsKept    = 5  // the same for the counters of waiting times
+	waitsKept    = 5  // for how many minutes it keeps the counters of waiting times
 	fieldsAtOnce = 500
 	foldTimeout  = 10 * time.Minute
 )

@@ -30,7 +30,7 @@ const severalJobs = "*"
 type Errors struct {
 	First, Last time.Time
 	Count       int64
-	Text        string // of the last error
+	Text        string // the text of the last error
 
 	job string // the id of the job that had all these errors, or severalJobs
 }
@@ -50,7 +50,7 @@ func ParseErrors(value string) Errors {
 
 // unsentErrors is the part of an Activity that collects errors.
 type unsentErrors struct {
-	hasFailed atomic.Bool // since the last completion; it lets a completion skip the mutex while all is well
+	hasFailed atomic.Bool // an error came after the last completion; if not, a completion can skip the mutex
 
 	mu       sync.Mutex
 	errors   Errors

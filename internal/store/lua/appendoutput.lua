@@ -3,9 +3,14 @@
 -- ARGV  then 5 per item: id, token, writer (h a handler, p a program; then the job's enqueue time in ms, if the caller knows it),
 --       offset (of the text in what this attempt has written), text
 -- REPLY OK ms verdicts, from the first piece on as far as the bytes go: O stored, X stored and marked to be cancelled, S stale
--- AGAIN the same; no byte is stored twice
--- WHY   Only the token of the current attempt may write. Bytes that are missing before an offset become the cut, so a
---       flood, a failover and a lack of memory need no rule of their own. Output must never take the room of jobs.
+-- AGAIN A repeat gives the same verdicts, and stores no byte twice.
+-- WHY   A running job sends its output in pieces, so that users can follow it. Only the token of the job's current
+--       attempt may write. The text is stored in blocks of 1,000 bytes: outputtext.go describes the format.
+--
+--       A long text loses its middle, which is called the cut. Bytes that are missing before the offset of a piece
+--       become part of the cut too, so a writer that drops text and a failover that loses text need no rule of their
+--       own. Output must not take the memory that jobs need, so a text keeps less once Redis has used 30 % of its
+--       memory, and still less above 60 %.
 local HEAD_SIZE, TAIL_SIZE, SHORT_SIZE = 64000, 192000, 4000
 local SHORT_ABOVE, NONE_ABOVE = 0.3, 0.6 -- of the memory of Redis
 check_keys('HLEN', jobs, active, meta, output)

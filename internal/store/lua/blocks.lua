@@ -1,4 +1,6 @@
--- The hash output has the text that each job has written: see outputtext.go.
+-- The hash output stores the text that each job has written, in blocks of 1,000 bytes, so that an append need not
+-- rewrite the whole text. One more field for each job describes its text. Scripts that write, read or delete output
+-- share the functions below. outputtext.go describes the format.
 local BLOCK_SIZE = 1000
 
 -- text_of returns what the field of a job says of its text, or nothing. The bytes from cut_from
@@ -77,5 +79,6 @@ local function delete_for_room(id, text)
   return #fields
 end
 
--- list_text plans to give a job a score in the sorted set texts: see trimoutput.lua.
+-- list_text plans to give a job a score in the sorted set texts, which tells trimoutput.lua when to look at the
+-- job's output again.
 local function list_text(id, score) plan(new_place, 'ZADD', texts, int(score), id) end

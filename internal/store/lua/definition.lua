@@ -2,9 +2,12 @@
 -- KEYS  1 jobs HASH  2 waiting ZSET  3 active HASH
 -- ARGV  then 4 per job: id, token, max attempts, the options to add to its header
 -- REPLY OK ms verdicts: O stored, S stale
--- AGAIN the same
--- WHY   Whoever recovers or settles a job reads its options in the header. So the header changes before the handler starts.
---       The body grows by a few bytes at most, so the script also works on a full Redis.
+-- AGAIN A repeat gives the same verdicts, and adds the options only once.
+-- WHY   A worker can define options for a kind, such as a timeout of two hours, which the producer of a job does not
+--       know. The sweeper and other nodes read a job's options from its header when they recover the job or apply its
+--       result. So the node writes the defined options into the header before the handler starts.
+--
+--       The body grows by only a few bytes, so the script also works on a full Redis.
 check_keys('HLEN', jobs, active)
 local verdicts, bodies = {}, {}
 for i = 1, #ARGV, 4 do

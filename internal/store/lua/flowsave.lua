@@ -1,4 +1,4 @@
--- flowsave: applies the decisions of passes to their flows
+-- flowsave: stores what the sweeper has decided for some flows: their new status, and the changes of their jobs
 -- KEYS  1 ids HASH  2 due ZSET  3 all ZSET  4 running ZSET  5 completed ZSET  6 failed ZSET  7 cancelled ZSET
 --       8 queues SET  9 copies ZSET  10 failing ZSET  11 outdated ZSET
 --       and for each flow: 12 record HASH  13 entries HASH  14 open ZSET  15 errors HASH  16 failures ZSET
@@ -11,10 +11,12 @@
 --       X not open any more under this id  W deferred (value: its mark in errors)
 --       R recorded results that their queue still has (only member: the queue and the ids)
 -- REPLY OK ms outcomes, one letter per flow: S saved, C not saved because its revision has changed
--- AGAIN C for each flow
--- WHY   Two sweepers and lost replies are harmless, since each save needs the last revision. Revisions are random: after a
---       failover a counter would give the same number to another content. The changes of a flow share one argument, since
---       some services allow only 3,999.
+-- AGAIN A repeat returns C for each flow, because the first call has changed the revisions.
+-- WHY   In a pass, the sweeper reads a flow's record, decides what happens next, and saves the result here. A save
+--       needs the revision that the pass has read, so neither a second sweeper nor a lost reply can do harm. Revisions
+--       are random, because after a failover a counter could give the same number to a different content.
+--
+--       The changes of a flow share one argument, because some services allow only 3,999 arguments in a call.
 local SHARED_KEYS, FLOW_KEYS, FLOW_ARGS = 11, 5, 7
 
 -- select_flow points the variables of a flow's keys at the keys of flow n of this call.

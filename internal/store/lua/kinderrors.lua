@@ -2,10 +2,13 @@
 -- KEYS  1 kinderrors HASH  2 worked ZSET
 -- ARGV  1 kept_ms  then 6 per item: kind  first_ms  last_ms  errors (0 if the kind has completed)  job  error
 -- REPLY OK ms
--- AGAIN counts twice, so nobody repeats it
--- WHY   historystore/kinderrors.go has the format.
---       A completion on any node, also of an older release, shows in worked and makes
---       earlier errors void. A new kind in a full hash replaces a random one. It works when Redis is full.
+-- AGAIN A repeat would count the errors twice, so no caller repeats the call.
+-- WHY   A broken kind may cause only a few errors on each node, so the nodes add up their errors here, where the
+--       overview finds them. historystore/kinderrors.go describes the format.
+--
+--       A completion of the kind on any node, also of an older release, shows in the sorted set worked, and the errors
+--       before it no longer count. The hash has at most 200 kinds, and a further kind replaces a random one. The script
+--       works on a full Redis.
 local MAX_ERROR_KINDS, SEVERAL_JOBS, CLOCK_TOLERANCE_MS = 200, '*', 60000
 local known_kinds = call('HLEN', kinderrors)
 call('ZREM', worked, '') -- opener

@@ -1,11 +1,14 @@
--- largestlanes: the groups whose lanes have more than a given number of jobs, from one lane on; reads only
+-- largestlanes: returns the groups that have more than a given number of waiting jobs in their lanes; reads only
 -- KEYS  1 waiting ZSET  2 groups HASH
 -- ARGV  1 lane (the first one to look at)  2 floor (a number of jobs)  3 part (of the name, in lower case; may be empty)
 -- REPLY OK ms next (the lane at which the next call goes on; 0 at the end) groups (name jobs ...)
--- AGAIN the same
--- WHY   Redis keeps no ranking of the groups, because each enqueue and each claim would have to pay for it. The jobs of a
---       lane are neighbours in waiting. So a step can skip floor jobs without passing over a lane that has more than that.
---       The work of one call is bounded, and the caller raises floor as it finds larger lanes.
+-- AGAIN The script only reads, so a repeat is harmless.
+-- WHY   An operator wants to see which groups have the most waiting jobs. Redis keeps no such ranking, because each
+--       enqueue and each claim would have to pay for it. So this script searches the lanes. A lane holds the waiting
+--       jobs of one group, and they are neighbours in the sorted set waiting.
+--
+--       Suppose that the argument floor is 100. The search can then skip 100 jobs at a time, without missing a lane
+--       that has more than 100. The work of one call is bounded, and the caller raises floor as it finds larger lanes.
 local lane, too_few, part = tonumber(ARGV[1]), tonumber(ARGV[2]), ARGV[3]
 local skipped = math.min(too_few, 10000) -- Redis walks over the jobs that it skips
 local found = {}

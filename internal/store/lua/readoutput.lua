@@ -1,11 +1,13 @@
--- readoutput: the state of a job, and its output from an offset on
+-- readoutput: returns the state of a job, and its output from an offset on; reads only
 -- KEYS  1 jobs HASH  2 active HASH  3 delayed ZSET  4 dead ZSET  5 completed ZSET  6 cancelled ZSET  7 lines HASH  8 output HASH
 -- ARGV  1 id  2 fence (of the text that the caller has read)  3 from (counts only with that fence)  4 programs (1: also their output)
 -- REPLY OK ms state header fence (of the attempt that began the text, or else of the newest) version (see outputtext.go)
 --       size, and for the text before the cut and behind it:
 --       offset text; then stored (1: the job has a text, 2: that was deleted to make room, else 0) | NONE ms
--- AGAIN the same
--- WHY   One step, so that no text is missing from an answer which says that the job has ended.
+-- AGAIN The script only reads, so a repeat is harmless.
+-- WHY   A user follows the output of a job until the job ends. If the state and the text were read separately, the job
+--       could write its last lines and end in between, and the user would miss these lines. So one atomic step reads
+--       both. A long text has lost its middle, which is called the cut. outputtext.go describes the format.
 local id, known_fence, from = ARGV[1], tonumber(ARGV[2]), tonumber(ARGV[3])
 local body, token = call('HGET', jobs, id), call('HGET', active, id)
 if not body then return {'NONE', int(ms)} end
@@ -18,10 +20,12 @@ if text and (text.enqueued ~= match(body, HEADER_ENQUEUED) or text.writer == 'p'
 -- last_fence returns the fence of the last attempt of a job that has ended, or 0 if none is recorded.
 local function last_fence() return tonumber(match(match(call('HGET', lines, id) or '', HEADER_LINE), '(%d+) %S+$') or 0) end
 
--- A job without a retention records its last attempt only if that attempt could write. Otherwise the text is an older one.
+-- A completed job without a retention has a record of its last attempt only if that attempt could write output. If
+-- there is no such record, the text comes from an earlier attempt, and is ignored.
 if text and state == 'completed' and placeholder(body) and last_fence() == 0 then text = nil end
 
--- Between two attempts nothing names the last one, if it has written nothing. The caller may have seen it run.
+-- newest_fence returns the fence of the job's newest attempt. While a job waits for a retry, Redis has no record of
+-- an attempt that has written nothing. The caller may have seen that attempt run, so the caller's fence counts too.
 local function newest_fence()
   if token then return tonumber((halves(token))) end
   local seen = (state == 'waiting' or state == 'delayed') and known_fence or 0

@@ -3,9 +3,13 @@
 -- ARGV  1 count (of jobs that are read from the inbox; all, if there are no more)
 -- REPLY OK ms middle (the group of the middle one of all sorted jobs, or '') inbox (its entries, with gaps)
 --       read (how many of these were looked at) groups (name jobs ..., among those that were read)
--- AGAIN the same
--- WHY   The jobs of a lane are neighbours in waiting, so a group with most of the sorted jobs has the middle one. The group
---       of a job in the inbox is only in its body, so a sample bounds the work. The bodies stay in Redis.
+-- AGAIN The script only reads, so a repeat is harmless.
+-- WHY   One group, such as a tenant, may have most of a queue's waiting jobs. This script finds candidates for such a
+--       group without reading all jobs.
+--
+--       The jobs that are already sorted into lanes stand group by group in the sorted set waiting. So if one group
+--       has more than half of them, the job in the middle belongs to that group. The other waiting jobs are called
+--       the inbox. Their groups are only in their bodies, so the script reads a sample. The bodies stay in Redis.
 local ranked, length = call('ZCOUNT', waiting, '-inf', int(lanes_start - 1)), call('LLEN', fifo)
 local sorted, inbox, middle = call('ZCARD', waiting) - ranked, ranked + length, nil
 if sorted > 0 then

@@ -1,4 +1,7 @@
--- memory_info returns a function that reads a field of INFO memory. All are 0 if the server refuses INFO.
+-- Some scripts do less when Redis is short of memory: they store less output, or delete old data earlier. They read
+-- the use of memory themselves, because on a Redis Cluster only the master that runs the script matters.
+--
+-- memory_info returns a function that reads a field of INFO memory. All fields are 0 if the server refuses INFO.
 local function memory_info()
   local optional = redis.pcall
   local info = optional('INFO', 'memory')

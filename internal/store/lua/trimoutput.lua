@@ -1,15 +1,18 @@
--- trimoutput: deletes the output of ended jobs, after its minute or to make room
+-- trimoutput: deletes the output of ended jobs, a minute after their end if they have no retention, or to make room
 -- KEYS  1 jobs HASH  2 waiting ZSET  3 delayed ZSET  4 active HASH  5 completed ZSET  6 cancelled ZSET  7 fired HASH
 --       8 output HASH  9 texts ZSET
 -- ARGV  1 expiring_by (ms; to make room, delete only the output of jobs whose retention ends by then. 0: delete none)
 -- REPLY OK ms more (1: call again) deleted (texts, to make room) is_short (1: Redis uses over half of its memory)
 --       first (when the job expires whose output would be deleted next, or 0)
--- AGAIN goes on with the next texts
--- WHY   A queue may keep a million completed jobs of which few have output, so the sorted set texts lists those few.
---       A job enters it with its first write, and its score says when this script must look at the job again. A minute
---       after the end of the job, the script deletes the output if the job has no retention. Otherwise the score becomes
---       DELETABLE plus the end of the retention, so that the output which expires first stands first. An entry is only
---       a hint: each one is checked against its job.
+-- AGAIN A repeat goes on with the next texts.
+-- WHY   The output of jobs must not fill Redis, so the sweeper calls this script for each queue that has output. A queue
+--       may keep a million completed jobs of which few have output, so the sorted set texts lists those few.
+--
+--       A job enters that set with its first write, and its score says when this script must look at the job again. A
+--       minute after the end of the job, the script deletes the output if the job has no retention. If the job has
+--       completed and is kept, its score becomes a large constant plus the end of its retention. So when Redis uses
+--       over half of its memory, the output that would expire first is deleted first. An entry is only a hint, and is
+--       checked against its job.
 local DELETABLE, SHORT_ABOVE, BATCH = 1000000000000000, 0.5, 200
 local BYTES_OF_BLOCK = 1100 -- in the memory of Redis, with its field
 check_keys('HLEN', jobs, active, fired)

@@ -59,9 +59,9 @@
 --       and claims new jobs for the slots that are free. One round trip does both.
 --
 --       A result counts only if its whole token, '<fence> <session>', is the token of the job's current attempt. So a
---       late result from a worker that has lost the job changes nothing. All checks come before the first write, so the
---       script never stops half-way. Jobs that the caller may not take keep their position; one call passes over about
---       500 of them, or 1 MiB.
+--       late result from a worker that has lost the job changes nothing. The types of the keys are checked before the
+--       first write, so that a wrong type cannot stop the script half-way. Jobs that the caller may not take keep their
+--       position; one call passes over about 500 of them, or 1 MiB.
 --
 --       The files of this directory are joined into one script, in the order of exchangeParts in luascripts.go. This
 --       file reads the arguments and refuses an old turn. short.lua answers the simplest calls. The other files define

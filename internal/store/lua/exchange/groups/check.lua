@@ -1,8 +1,8 @@
 
--- Only the exchange keeps the data of groups up to date, but other scripts also change jobs. For example, when an
--- operator removes an active job, its group still counts that job against its limit. So once a second, an exchange
--- also checks the next part of the slots, the groups and the lanes, and corrects what it finds. On the way it
--- counts the throttled jobs for operators.
+-- The exchange keeps the counts of groups up to date, but other scripts change jobs without doing so. For example,
+-- when an operator removes an active job, its group still counts that job against its limit. So once a second, an
+-- exchange also checks the next part of the slots (which say for which group each active job counts), the groups
+-- and the lanes, and corrects what it finds. On the way it counts the throttled jobs for operators.
 --
 -- The field check of meta keeps the time of the last check, the three cursors, and the throttled jobs that were
 -- counted in this pass through the groups and in the previous pass.

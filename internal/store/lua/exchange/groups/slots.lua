@@ -1,7 +1,7 @@
 
 -- The rest of the exchange, from this file on, runs only for a queue with groups. lanes.lua describes its data.
--- Only the exchange applies the rules of groups. All other scripts put jobs into the inbox (fifo and waiting), as
--- they do in a plain queue.
+-- Only the exchange sorts jobs into the lanes of their groups. Other scripts put new and returning jobs into the
+-- inbox (fifo and waiting), as they do in a plain queue.
 --
 -- A group can have a limit of active jobs, so the exchange must know how many jobs of each group are active. Here a
 -- slot is the record, in the hash slots, that an active job counts for its group. This file gives slots to claimed
