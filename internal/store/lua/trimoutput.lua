@@ -5,8 +5,8 @@
 -- REPLY OK ms more (1: call again) deleted (texts, to make room) is_short (1: Redis uses over half of its memory)
 --       first (when the job expires whose output would be deleted next, or 0)
 -- AGAIN A repeat goes on with the next texts.
--- WHY   The output of jobs must not fill Redis, so the sweeper calls this script for each queue that has output. A queue
---       may keep a million completed jobs of which few have output, so the sorted set texts lists those few.
+-- WHY   The output of jobs must not fill Redis, so the sweeper calls this script for each queue that has output. A
+--       queue may keep a million completed jobs of which few have output, so the sorted set texts lists those few.
 --
 --       A job enters that set with its first write, and its score says when this script must look at the job again. A
 --       minute after the end of the job, the script deletes the output if the job has no retention. If the job has
