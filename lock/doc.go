@@ -55,9 +55,9 @@
 // waits longer after each such term, and ignores Nudge, so that others get the
 // lock.
 //
-// A key that cannot expire, or has another type, is neither taken nor removed,
-// since it may hold somebody's data. Each candidate logs one error for it, with
-// the remedy, within two TTLs. Stats.Blocked reports it until it is gone.
+// A key that has another type, or that has no TTL and is not a pinned lock, is neither taken nor removed, since it
+// may hold somebody's data. Each candidate logs one error for it, with the remedy, within two TTLs. Stats.Blocked
+// reports it until it is gone.
 //
 // # A clock that is set back
 //
@@ -77,8 +77,9 @@
 //
 // The lock does not guarantee mutual exclusion. For a moment two processes can both act as the leader: after a
 // pause of the process, a suspended machine (its monotonic clock stands still), a clock step on the Redis host, or
-// a failover. The lock only saves duplicate work. For safety, each term has an epoch, a rising number that the
-// store checks with every write. The caller creates the epoch, and keeps it with Tenure.SetEpoch.
+// a failover. The lock only saves duplicate work. For safety, each term has an epoch, a rising number. A queue
+// that has seen a higher epoch refuses to promote or recover jobs for an earlier leader. The caller creates the
+// epoch, and keeps it with Tenure.SetEpoch.
 //
 // The lock is not fair. Also, if the reply to a successful attempt is lost, nobody can obtain the lock until the
 // key expires.

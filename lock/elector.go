@@ -122,7 +122,7 @@ func jitter(d time.Duration) time.Duration { return d + rand.N(d/4+1) }
 func (l *Lock) renew(ctx context.Context, t *Tenure) {
 	timer := time.NewTimer(time.Until(t.began.Add(l.opts.Refresh)))
 	defer timer.Stop()
-	failed := 0 // refreshes in a row
+	failed := 0 // the number of refreshes in a row that have failed
 	for {
 		select {
 		case <-t.done:

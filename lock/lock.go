@@ -17,14 +17,14 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
 )
 
-// A caller needs only this file: it creates a Lock with New, and passes the leader's work to Run. Run alternates
-// between competing for the lock and running one term. It makes sure that the key is refreshed while the work runs,
-// and that the key is released only after the work has returned, even after a panic. doc.go explains the rules of
-// the election.
+// A caller starts here: it creates a Lock with New, and passes the leader's work to Run. Run alternates between
+// competing for the lock and running one term. It makes sure that the key is refreshed while the work runs, and
+// that the key is released only after the work has returned, even after a panic. doc.go explains the rules of the
+// election.
 
 const (
-	minTTL         = 50 * time.Millisecond // with a shorter one, delays of timers would matter
-	releaseTimeout = 2 * time.Second       // for the call that deletes the key
+	minTTL         = 50 * time.Millisecond // with a shorter TTL, delays of timers would matter
+	releaseTimeout = 2 * time.Second       // the limit for the call that deletes the key
 )
 
 // Options configure a Lock. Key and Session are required. The other durations
@@ -34,9 +34,9 @@ type Options struct {
 	Session string // identifies this process, new at each start; stored in the key
 
 	TTL     time.Duration // life of the key without a refresh; whole ms, at least 50 ms; default 3 s
-	Refresh time.Duration // between the starts of two refreshes; default TTL/3
+	Refresh time.Duration // time between the starts of two refreshes; default TTL/3
 	Attempt time.Duration // timeout of one call to obtain or refresh the lock; default TTL/6
-	Retry   time.Duration // between two attempts of a candidate, plus up to a quarter; default TTL/3
+	Retry   time.Duration // time between two attempts of a candidate, plus up to a quarter; default TTL/3
 
 	// Alive reports whether the work of the term makes progress. It is called
 	// before each refresh, from another goroutine. It must not block, and must
@@ -154,9 +154,8 @@ func (l *Lock) Run(ctx context.Context, duty Duty) error {
 	return nil
 }
 
-// Nudge makes a candidate try at once, even if Options.Held returns true. Call
-// it when the lock is known to be free. It never blocks, and does nothing
-// during a term.
+// Nudge makes a candidate try at once, even if Options.Held returns true. Call it when the lock is known to be
+// free. It never blocks. A call during a term takes effect only after that term.
 func (l *Lock) Nudge() {
 	select {
 	case l.tryNow <- struct{}{}:
@@ -235,8 +234,8 @@ func callContext(ctx context.Context, timeout time.Duration) (context.Context, c
 // Stats is a snapshot for metrics. Counters start at New and never decrease.
 type Stats struct {
 	Holding bool          // this process is the leader
-	Epoch   int64         // of the present term; 0 without one
-	Age     time.Duration // since the start of its last successful refresh; 0 without one
+	Epoch   int64         // the epoch of the present term; 0 without a term
+	Age     time.Duration // the time since the last successful refresh was sent; 0 without a term
 
 	Obtained      int64            // terms begun
 	Ended         map[Reason]int64 // terms ended, by reason; has an entry for each of Reasons

@@ -29,8 +29,8 @@ and string.find(redis.call('INFO', 'stats'), '\nevicted_keys:[1-9]') and 1 or 0`
 // pinKeys returns the key of a lock, and the key that stores the deadline of a pinned lock.
 func pinKeys(key string) []string { return []string{key, key + ":deadline"} }
 
-// pinner stands between redislock and Redis. Until the time in until, it replaces redislock's scripts for obtaining
-// and refreshing with pin.lua.
+// pinner stands between redislock and Redis. Up to the time in the field "until", it replaces redislock's scripts
+// for obtaining and refreshing with pin.lua.
 type pinner struct {
 	redis.Scripter
 	until atomic.Pointer[time.Time]

@@ -66,7 +66,8 @@ type Tenure struct {
 	ended       time.Time
 }
 
-// newTenure returns a term that begins at sent, the time at which the successful call for the lock was sent.
+// newTenure returns a term that begins when the successful call for the lock was sent. "trust" is how long the term
+// stays valid after that call, or after a refresh.
 func newTenure(held *redislock.Lock, sent time.Time, trust time.Duration) *Tenure {
 	return &Tenure{redisLock: held, trust: trust, began: sent, lastRefresh: sent, done: make(chan struct{})}
 }

@@ -10,8 +10,9 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/notifier"
 )
 
-// BreakerMode sets when a node or pull worker may pause a kind whose jobs keep failing there. See
-// docs/reference/breaker.md.
+// BreakerMode sets when the circuit breaker of a node or pull worker may pause a kind whose jobs keep failing
+// there. The pause leaves the jobs to healthy nodes, but the right rule depends on why a kind fails, so each kind
+// can have its own mode. See docs/reference/breaker.md.
 type BreakerMode string
 
 // The values of Config.Breaker.
@@ -31,7 +32,7 @@ const (
 // webhookKind has no breaker: a receiver that fails says nothing about the node.
 const webhookKind = "webhook"
 
-// breakerModes is Config.Breaker.
+// breakerModes maps kinds to their modes, as Config.Breaker does.
 type breakerModes map[string]BreakerMode
 
 func (m breakerModes) of(kind string) BreakerMode {

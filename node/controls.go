@@ -8,8 +8,9 @@ import (
 	"github.com/kelpiehq/kelpie/node/internal/session"
 )
 
-// commandControls gives the kelpie command some private methods of a Node: see package nodecontrol. Node embeds
-// the Holder under this name, because the name Holder would make the field public.
+// commandControls gives the kelpie command access to three private methods of a Node, which users should not see in
+// the public API: testing a start, replacing handlers in a reload, and planting faults for tests. Node embeds the
+// Holder under this name, because the name Holder would make the field public.
 type commandControls = nodecontrol.Holder[Settings]
 
 func (n *Node) offerControls() {

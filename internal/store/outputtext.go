@@ -11,17 +11,18 @@ import (
 
 // A job can write text while it runs, its output, and a user can follow that text like a growing file. The writer
 // and the follower may be on different machines, so the text goes through Redis. A long text loses its middle,
-// which is called the cut. The hash output of a queue has these fields for each job (format 1.8):
+// which is called the cut. The hash "output" of a queue has these fields for each job (data format 1.8):
 //
 //	<id>           <enqueued ms> <token> <size> <start of the cut> <end of the cut> <h a handler, p a program>[ r]
 //	<id> <number>  the 1,000 bytes from number * 1,000 on
 //
 // Blocks inside the cut are deleted. A text is ignored if it belongs to an earlier attempt, or to an earlier job
-// with the same id. The field outputs of meta tells the exchange script that the queue has such texts. If an older
-// release deletes a job and leaves its text, lua/trim.lua finds that text.
+// with the same id. The field "outputs" of the hash "meta" tells the exchange script that the queue has such texts.
+// If an older release deletes a job and leaves its text, lua/trim.lua finds that text.
 //
-// The r (format 1.9) says that the sweeper has deleted the text to make room. The cut then covers the whole text.
-// The sorted set texts lists the jobs that have a text: see lua/trimoutput.lua.
+// The mark r (format 1.9) says that the sweeper has deleted the text to make room. The cut then covers the whole
+// text. The sorted set "texts" lists the jobs that have a text, so that lua/trimoutput.lua can find texts to
+// delete.
 //
 // A text continues across a wait or a yield (format 1.10). Suppose that the attempt with the fence 71 writes 500
 // bytes and waits for a signal. The exchange script then adds the mark w to the field. When attempt 95 writes at
@@ -74,7 +75,7 @@ type OutputQuery struct {
 type OutputText struct {
 	State  jobdata.State
 	Header jobdata.Header
-	Fence  int64 // of the attempt that began the text; 0 if no attempt is known
+	Fence  int64 // the fence of the attempt that began the text; 0 if no attempt is known
 	From   int64 // the query's From, or 0 if the query was about a text with another fence
 
 	// Pieces contains the new text, in up to two pieces. If a piece begins later than From, or later than the end

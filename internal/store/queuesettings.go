@@ -240,6 +240,7 @@ const (
 	settingDeclare = "D"
 )
 
-// ConfigureArgs returns the arguments of configure.lua that change the settings of a queue. changes has four
-// items for each change: verb, setting, value and old declaration.
+// ConfigureArgs returns the arguments of configure.lua that change the settings of a queue. The five empty
+// arguments are the group and its four values, which a queue does not use. changes contains four items for each
+// change: verb, setting, value and old declaration.
 func ConfigureArgs(changes []any) []any { return append([]any{"", "", "", "", ""}, changes...) }

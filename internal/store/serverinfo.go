@@ -40,8 +40,9 @@ type Server struct {
 // Embedded reports whether the server is the in-process store, which loses all jobs when the process ends.
 func (s Server) Embedded() bool { return s.Engine == "miniredis" }
 
-// Forgets reports whether a restart of Redis may lose all jobs although the append-only file contains them. Redis 7.0
-// and Valkey 9.1 lose them if the default user may not write, and Redis 8.8 keeps them: see Replay.
+// Forgets reports whether a restart of Redis may lose all jobs although the append-only file contains them. That
+// can happen if Redis's default user may not write, because Redis 7.0 and Valkey 9.1 replay the file as that user.
+// Redis 8.8 keeps the jobs.
 func (s Server) Forgets() bool { return s.AOF && s.Replay != "" && s.Replay != "OK" }
 
 // Evicts reports whether the eviction policy (allkeys-*) lets Redis delete jobs when its memory is full.
@@ -170,7 +171,7 @@ func (c *Store) Server(ctx context.Context) (Server, error) {
 }
 
 // HasAnyNodeRun reports whether a node has ever run under this prefix. It looks for keys that producers never
-// write: sessions exists while a node runs, and epoch and markers stay after the last node has stopped.
+// write: "sessions" exists while a node runs, and "epoch" and "markers" stay after the last node has stopped.
 func (c *Store) HasAnyNodeRun(ctx context.Context) (bool, error) {
 	found, err := c.Redis.Exists(ctx, c.Keys.List(jobdata.SharedName, []string{"sessions", "epoch", "markers"})...).Result()
 	return found > 0, Wrap("ask Redis", "", "", err)

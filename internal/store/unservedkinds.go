@@ -54,6 +54,8 @@ func (c *Store) Unserved(ctx context.Context, queues, kinds []string) []string {
 func (c *Store) Expedite(ctx context.Context, queue string, kinds []string) error {
 	now, err := c.NowOf(ctx, queue)
 	names, to := " "+strings.Join(kinds, " ")+" ", now.Add(MaxUnservedDelay).UnixMilli()+1
+	// A reply of expedite.lua is: OK, the time, whether more jobs are left, and the score and the number of jobs to
+	// skip at which the next call continues. The loop begins with a made-up reply.
 	for r := (Reply{"OK", "", "1", "-inf", "0"}); err == nil && r.Int(2) == 1; {
 		r, err = c.Run(ctx, ExpediteScript, queue, names, r.Str(3), to, r.Str(4))
 	}

@@ -20,8 +20,8 @@ const (
 	// child such as a tunnel never ends, and it occupies one of the node's workers meanwhile.
 	defaultChildrenWait = 10 * time.Second
 
-	// maxChildrenPause is the longest pause between two checks. They are not children of the node, so the node
-	// cannot wait for them with a system call.
+	// maxChildrenPause is the longest pause between two checks for running children. The node must poll, because
+	// these processes are children of the program, and a system call can wait only for the node's own children.
 	maxChildrenPause = 100 * time.Millisecond
 
 	maxNamedChildren = 5
@@ -99,7 +99,8 @@ func (p *process) signalGroups(s syscall.Signal) {
 	_ = kill(-program, s) // all may be gone already
 	signalled := []int{program}
 	for _, m := range membersOf(program) {
-		if m.group > 1 && !slices.Contains(signalled, m.group) { // to kill, 0 and -1 do not mean such a group
+		// for kill, 0 and -1 have special meanings, and name no single group
+		if m.group > 1 && !slices.Contains(signalled, m.group) {
 			_ = kill(-m.group, s)
 			signalled = append(signalled, m.group)
 		}

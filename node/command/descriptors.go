@@ -15,12 +15,13 @@ import (
 // and recognizes a start that has failed for lack of them.
 
 const (
-	// filesToStart is how many descriptors the start of a program needs at once: the progress pipe, both ends
-	// of the pipes for input, output, the tether and the fork, and one for the process itself.
+	// filesToStart is how many descriptors the start of a program needs at once. The progress pipe takes one, and
+	// so does the process itself. Four more pipes take two each: input, output, the fork, and the tether, which
+	// kills the program if the node dies.
 	filesToStart = 10
 
-	// maxReserve is the most descriptors that programs leave to the rest of the node, such as new connections
-	// to Redis. Under a limit of 512, the reserve is a quarter of the limit.
+	// maxReserve is the most descriptors that programs leave to the rest of the node, such as new connections to
+	// Redis. If the limit on open files is below 512, the reserve is a quarter of that limit.
 	maxReserve = 128
 )
 

@@ -9,8 +9,8 @@
 //
 // # Environment
 //
-// The program inherits the node's environment, except for the node's own KELPIE_ variables. It also gets
-// Options.Env and these variables:
+// The program inherits the node's environment, except for the node's own KELPIE_ variables and those with which
+// systemd talks to the node. It also gets Options.Env and these variables:
 //
 //	KELPIE_JOB_ID            the same in all attempts
 //	KELPIE_JOB_KIND
@@ -132,9 +132,9 @@ type Handler struct {
 	grace time.Duration
 	log   zerolog.Logger
 
-	childrenWait time.Duration // for processes that outlive the program
+	childrenWait time.Duration // how long to wait for processes that outlive the program
 
-	logger    *slog.Logger // behind log; may be nil
+	logger    *slog.Logger // the logger to which the field "log" writes; may be nil
 	logOutput bool
 	jobLog    bool
 	jobOutput bool

@@ -33,7 +33,8 @@ func (f *reportFiles) addressFile(address string) (path string, err error) {
 		return path, nil
 	}
 	if f == noReportFiles {
-		// Most programs enqueue nothing, so they may run. A command refuses the empty file.
+		// Most programs enqueue nothing, so they may still run. If one does call "kelpie enqueue", that command
+		// refuses the empty file.
 		return os.DevNull, nil
 	}
 	path = f.dir + "/redis"

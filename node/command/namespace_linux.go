@@ -8,8 +8,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// memoryFiles has one file for each text. The files are never closed: a detached process can keep a path
-// for longer than its job runs, and the number in that path must not come to mean another file of the node.
+// A job's program gets the node's Redis address in a file, so that a "kelpie enqueue" in the program reaches the
+// same cluster. The address may contain a password. On Linux the file therefore exists only in the node's memory,
+// and programs open it through /proc.
+
+// memoryFiles keeps one file for each text. The files are never closed: a detached process can keep a path for
+// longer than its job runs, and the descriptor number in that path must not come to mean another file of the node.
 var memoryFiles = struct {
 	sync.Mutex
 	byText map[string]*os.File

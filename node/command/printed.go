@@ -9,10 +9,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/rules/joboutput"
 )
 
-// What a program prints has up to three readers: the error of the job gets an excerpt, the log of the job
-// gets the last lines, and the output of the job gets the whole text.
+// A program can print without end, but the node's memory and the records in Redis are limited. So its text goes to
+// up to three places, each with a limit: the error of the job gets an excerpt, the log of the job gets the last
+// lines, and the stored output of the job gets the most text.
 
-// writers returns all that gets the output of the program.
+// writers returns a writer that passes the program's text on to all these places.
 func (p *process) writers() io.Writer {
 	if p.jobOutput == nil {
 		return &p.redraws
@@ -29,7 +30,8 @@ func (p *process) flushWriters() {
 	}
 }
 
-// How much output is kept. It must fit into the error text of a job, with the exit status.
+// The excerpt keeps this many bytes of the beginning and of the end. They must fit into the error text of a job,
+// with the exit status.
 const (
 	headBytes = 1 << 10
 	tailBytes = 2 << 10
@@ -41,7 +43,7 @@ const (
 type excerpt struct {
 	head []byte
 	tail []byte // the last bytes after the head, at most twice tailBytes
-	size int64  // of the whole stream
+	size int64  // the number of bytes in the whole stream
 }
 
 func (e *excerpt) Write(b []byte) (int, error) {

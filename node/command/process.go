@@ -251,8 +251,9 @@ func (p *process) stop(grace time.Duration) {
 	}
 }
 
-// children is the registry of the programs that this package has started and still waits for. They are the child
-// processes of the node.
+// children is the registry of the programs that this package has started and still waits for. The name means the
+// child processes of the node itself. Elsewhere in this file, children are the processes that a program has
+// started.
 type children struct {
 	mu   sync.Mutex
 	pids map[int]*process

@@ -28,7 +28,7 @@ const exitWait = 75 // EX_TEMPFAIL of sysexits.h
 // saver acts on the "save" and "wait" lines of one program. While the program runs, only the goroutine that reads
 // the progress pipe uses the saver. Call outcome after that goroutine has ended.
 type saver struct {
-	ctx  context.Context // of the attempt
+	ctx  context.Context // the context of the attempt
 	job  *queue.Info
 	stop func(cause error) // sends SIGTERM to the program
 

@@ -32,7 +32,7 @@ type historyView struct {
 	Drawing         template.HTML
 	Ticks           []string
 	Scale           []scaleMark
-	Height          int       // of the box
+	Height          int       // the height of the drawing, in SVG units
 	StuckAt         time.Time // when the history ended, if no sweeper has extended it for 5 minutes
 }
 

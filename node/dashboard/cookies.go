@@ -14,7 +14,7 @@ import (
 // An operator reaches two clusters through tunnels at 127.0.0.1:9746 and 127.0.0.1:9747, and runs her own application
 // at 127.0.0.1:8000. Cookies ignore ports, so her browser takes all three for one site. Two rules keep them apart:
 //
-//   - On loopback the pages and their cookies move to the path /kelpie, which other servers are unlikely to have.
+//   - On loopback, pages that need a login cookie move to the path /kelpie, which other servers are unlikely to have.
 //   - The name of a cookie ends with the port.
 //
 // Neither applies behind a proxy, which may pass only some paths, and may send each request to another port.
@@ -27,10 +27,12 @@ const (
 // tokenCookies are the names of the cookies in which release 1.9 has left the token itself.
 var tokenCookies = []string{"kelpie-token", "__Host-kelpie", "__Secure-kelpie"}
 
-// isOnLoopback goes by the address in the browser, so that it includes a tunnel and a container's port on 127.0.0.1.
+// isOnLoopback reports whether the browser has used a loopback address. It goes by the Host header, so that it also
+// covers a tunnel and a container's port on 127.0.0.1.
 func isOnLoopback(r *http.Request) bool { return access.IsLoopback(r.Host) && !access.IsProxied(r) }
 
-// moveOnLoopback returns the handler of a node without a base path. moved serves the same pages below loopbackBase.
+// moveOnLoopback returns the handler of a node without a base path. The handler "root" serves the pages at /, and
+// the handler "moved" serves the same pages below loopbackBase.
 func (d *dashboard) moveOnLoopback(root, moved http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		needsCookie := r.Header["Authorization"] == nil && d.source.Guard.HasTokens()

@@ -12,7 +12,8 @@
 //     script, these are pages of their own.
 //   - It checks the JSON of a payload while the user types. The server checks it again.
 //
-// Each POST form contains {{once}}, so that it acts only once even if it is sent twice: see once.go.
+// The POST form of each action contains a random field "once", usually from {{once}}, so that it acts only once
+// even if it is sent twice: see once.go.
 //
 // Addresses in Go code do not include the base path. Templates add it with {{base}}, and redirect adds it too.
 package dashboard
@@ -30,16 +31,6 @@ import (
 )
 
 // Source is what New needs from its server.
-//
-// Its fields are:
-//
-//	Guard    *access.Guard
-//	Client   func() (*queue.Client, error)
-//	Monitor  func() (*overview.Monitor, error)
-//	Stopping context.Context               // ends when the server begins to stop
-//	Failed   func(route string, err error) // receives the cause of each 5xx answer
-//	Checked  func(*access.Caller, error)   // receives the result of each check of a token
-//	BasePath string                        // the prefix of all links; the paths of requests arrive without it
 //
 // It has:
 //

@@ -13,29 +13,34 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// A thousand dead jobs usually have only a few reasons. So the page "Dead" does not list jobs, but one row for each
+// cause: the jobs of one queue and kind whose errors differ only in numbers, ids and the like, which the page shows
+// as "#". The rows come from the Monitor's snapshot. A filter that asks for more than a queue, a kind or a cause
+// needs a search in Redis (deadsearch.go).
+
 const (
 	causesPerPage = 50
-	uncounted     = -1 // in place of DeadGroup.LastHour
+	uncounted     = -1 // the value of DeadGroup.LastHour if the deaths of the last hour are not known
 )
 
 type deadView struct {
 	Groups             []deadRow
-	Queues, Kinds      []string // suggestions
-	Jobs, Others       int64    // in all groups that match; in groups that are too small to be kept
+	Queues, Kinds      []string // suggestions for the fields of the filter
+	Jobs, Others       int64    // the dead jobs that match, and the jobs whose causes are too rare to get a row
 	Causes             int
-	Previous, Next     int       // pages, or 0
+	Previous, Next     int       // page numbers, or 0 if there is no such page
 	List               string    // address of the list with the same filter
-	ReadAt             time.Time // only of an old search
+	ReadAt             time.Time // when the search ran; set only if its result is older than oldList
 	Counting, Searches bool
-	IsCut              bool // see deadMatches
+	IsCut              bool // the search ran out of time, and has left out some queues
 }
 
 type deadRow struct {
 	overview.DeadGroup
-	Parts []string // of the error, between what differs from job to job
-	Bars  string   // an SVG path; "" if the filter selects only some jobs of the cause
+	Parts []string // the pieces of the error between the "#" marks
+	Bars  string   // the SVG path of the last hour's deaths; "" if the filter selects only some jobs of the cause
 
-	of selection // of the page
+	of selection // the filter of the page
 }
 
 // Address returns path with the selection of the jobs that the row counts.
@@ -95,8 +100,9 @@ func deadPage(r *request) error {
 	return r.render("dead", "Dead jobs", v)
 }
 
-// takeCopiedCause removes the text from the filter and returns it, if the user has copied it from a cause, as with
-// "disk # is full". No job has such a text in its error.
+// takeCopiedCause removes the error text from the filter and returns it, if the user has copied that text from a
+// cause, as with "disk # is full". The jobs' own errors have real values in place of "#", so a search would not
+// find them.
 func (f *selection) takeCopiedCause(s *overview.Snapshot) (text string) {
 	isCopied := strings.ContainsAny(f.Error, "#…") && slices.ContainsFunc(s.Dead, func(g overview.DeadGroup) bool { return containsFold(g.Error, f.Error) })
 	if isCopied {

@@ -14,10 +14,12 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// The snapshot knows the causes of dead jobs, but not the whole error or the time of each job. So the page Dead and
-// Find read the dead jobs themselves when they look for more than a queue, a kind or a cause.
+// The Monitor's snapshot groups dead jobs by the cause of their errors, but lacks the whole error and the time of
+// each job. So the page "Dead" and the search field ("Find") read the dead jobs themselves when they look for more
+// than a queue, a kind or a cause.
 
-// deadSearchTime bounds such a search. The cache would end it after 20 s, and keep nothing of it.
+// deadSearchTime bounds such a search. It is below the 20 s after which the Monitor's cache would end the search
+// and discard its partial result.
 const deadSearchTime = 15 * time.Second
 
 // deadMatches counts the dead jobs that match a filter, by cause.
@@ -28,7 +30,7 @@ type deadMatches struct {
 	isCut     bool // the search ran out of time, so it has left out some queues
 }
 
-// searchDead waits for the search for at most wait.
+// searchDead starts the search or joins a running one, and waits for its result for at most the duration "wait".
 func (r *request) searchDead(f selection, wait time.Duration) (deadMatches, error) {
 	s := r.snapshot()
 	names := where(f.queuesWith(s, queue.Dead), func(name string) bool { return !s.Queue(name).Broken })

@@ -20,12 +20,12 @@ import (
 const (
 	boxWidth    = 184
 	boxHeight   = 48
-	batchHeight = 74 // with counts and a bar
+	batchHeight = 74 // the height of a box that shows counts and a progress bar
 	columnGap   = 52
 	rowGap      = 18
 	graphMargin = 20
 	lineOffset  = boxHeight / 2 // the distance from the top of a box to its lines
-	labelLength = 20            // characters
+	labelLength = 20            // the most characters of a step's name
 )
 
 // graph is the picture of a flow. Its layout depends only on the definitions of the steps, so
@@ -43,7 +43,7 @@ func (g graph) IsLarge() bool { return g.Width > 2000 || g.Height > 1000 }
 type stepBox struct {
 	flows.StepInfo
 	X, Y, Height int
-	column, last int // last is the column of the last step that waits for it
+	column, last int // "last" is the column of the last step that waits for this step
 	followers    int // how many steps wait for it
 	exit         int // the y at which its line leaves the column that was placed last
 

@@ -17,9 +17,14 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// A queue can divide its jobs into groups, such as one for each tenant, and there may be 100,000 of them. The page
+// of a queue therefore lists only the groups that matter: the largest, and those that are blocked or paused. An
+// operator can search for any other group by name, there or in the search field ("Find"), and can pause, resume or
+// limit a group.
+
 const (
-	groupsShown   = 50 // of the blocked groups, of the largest, and of further paused groups
-	groupsFound   = 10 // of each queue, in Find
+	groupsShown   = 50 // the most rows for each of: blocked groups, largest groups, further paused groups
+	groupsFound   = 10 // the most groups of one queue that the search field lists
 	findGroupsFor = 2 * time.Second
 )
 
@@ -45,8 +50,8 @@ type groupsView struct {
 type groupRow struct {
 	queuestore.RankedGroup
 	Limits  string
-	HasOwn  bool // a value differs from the default
-	Stopped bool // it can be resumed
+	HasOwn  bool // the group's limit, rate or weight differs from the queue's default
+	Stopped bool // the group is paused or held, so it can be resumed
 }
 
 // groups lists the groups whose name contains the parameter q. The search through all groups and the figures of the
@@ -143,7 +148,7 @@ func (r *request) findGroups(text string) ([]searchResult, error) {
 }
 
 func hasOwnValues(q queue.QueueInfo, g queue.GroupInfo) bool {
-	if g.Name == queue.NoGroup { // defaults skip it
+	if g.Name == queue.NoGroup { // the queue's defaults do not apply to jobs without a group
 		q = queue.QueueInfo{}
 	}
 	return int64(g.Limit) != q.GroupActive || g.Rate != q.GroupRate || g.Weight > 1

@@ -36,21 +36,21 @@ type jobView struct {
 	MovedTo         string // where a job that is gone has moved to, if the caller may use that queue
 	NeedsEdit       bool   // it cannot run as it is
 	HasExpired      bool   // it is dead, and too old for a retry
-	KeepsOutput     bool   // see jobPage
+	KeepsOutput     bool   // the answer leaves out the output, so that an open page keeps showing it
 	Stopping        bool   // it is active, and was cancelled
 	HeldBack        string
 	Wait            stuck.Wait
 	nodes           []nodestore.NodeInfo
 	starts          map[int64]time.Time // the starts of the failed attempts, by their ends in ms
-	retries         []bool              // see jobdata.AttemptHistory.Retries
+	retries         []bool              // for each failure, whether the job died of it and was retried
 	Input, Output   content
 	Written         string              // the text that the job has written as its output
 	Of              *queue.ScheduleInfo // the schedule that started the job, if it still exists
 	Repeat          *queue.ScheduleRun  // for a dead run of a schedule: a later run for the same tick
 	Values, Signals content
 	Timeline        []phase
-	Start, End      time.Time // of the timeline
-	Deadline        time.Time // of the current attempt
+	Start, End      time.Time // the two ends of the timeline
+	Deadline        time.Time // when the current attempt times out
 }
 
 // jobOfPath returns the queue and the id in the path, without the space that pathPart adds to some ids.

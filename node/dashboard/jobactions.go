@@ -32,17 +32,17 @@ import (
 //
 // joboptions.go defines the individual actions.
 
-// jobAction is an action on jobs that match the filter of the request. If the form has the field all, it changes
-// all matching jobs. Otherwise it changes the jobs named in the fields job, each as QUEUE/ID.
+// jobAction is an action on jobs that match the filter of the request. If the form has the field "all", it changes
+// all matching jobs. Otherwise it changes the jobs named in the fields "job", each as QUEUE/ID.
 type jobAction struct {
 	admin.JobAction
 	path              string
-	verb, after, past string // "Run", " now", "Rescheduled"
+	verb, after, past string // words for buttons and notices, such as "Run", " now" and "Rescheduled"
 	effect, rule      string // sentences for the user: what it does, and to which jobs it applies
 	harms             bool   // it cannot be undone
 
-	// For an action with options, offer adds their fields to the question, and read takes their values from the
-	// confirmation.
+	// For an action with options, the function "offer" adds their fields to the question, and "read" takes their
+	// values from the confirmation.
 	offer func(r *request, q *question, jobs int)
 	read  func(*request) (_ admin.JobAction, sequel string, _ error)
 
@@ -160,8 +160,8 @@ func (r *request) keepToAnswer(plan *admin.Plan, limit *int) (total int, err err
 }
 
 // selectedIDs returns the ids of the selected jobs, by queue. A nil list stands for all jobs of that queue. When
-// all matching jobs are selected, it skips the queues whose master is away now or was away at the time of the
-// question.
+// all matching jobs are selected, it skips the queues whose Redis master is unreachable now, or was unreachable at
+// the time of the question.
 func (r *request) selectedIDs(f selection) (ids map[string][]string, skipped []string, err error) {
 	ids = map[string][]string{}
 	if !r.selectsAll() {

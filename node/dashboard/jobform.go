@@ -61,7 +61,7 @@ func (r *request) needToEnqueue() error {
 type jobForm struct {
 	Home, ID   string      // the queue and the id of the stored job
 	State      queue.State // "" for a test job, and if the stored job is gone
-	Version    string      // see admin.Version
+	Version    string      // a fingerprint of the job that the form began with, from admin.Version
 	Once       string      // random; kept after an error, so that a repeat gets the same idempotency key
 	Typed, Old jobValues
 	Payload    payloadField
@@ -71,7 +71,7 @@ type jobForm struct {
 	NotJSON       bool   // the form offers to store invalid JSON anyway; never in place of valid JSON
 	Job           jobFacts
 	Buttons       []formButton // the first is the main one
-	Queues, Kinds []string     // suggestions
+	Queues, Kinds []string     // suggestions for the input fields
 }
 
 type jobValues struct{ Kind, Queue, Priority string }
@@ -79,14 +79,14 @@ type jobValues struct{ Kind, Queue, Priority string }
 // jobFacts is what the form says about the stored job.
 type jobFacts struct {
 	LastError, Warning string
-	Obstacle           string  // see payloadObstacle
+	Obstacle           string  // why the textarea cannot show the payload, or ""
 	Forgotten          bool    // its payload is deleted
-	IsOfFlow           bool    // so an edit can change only its priority
+	IsOfFlow           bool    // the job belongs to a flow, so an edit can change only its priority
 	HasExpired         bool    // it is dead, and too old for a retry
 	Payload            content // set only if the textarea does not show the stored payload
 }
 
-// formButton is a submit button. Do is the value that it sends in the field do.
+// formButton is a submit button. Do is the value that it sends in the field "do".
 type formButton struct{ Do, Label string }
 
 func storedJobForm(r *request) error {

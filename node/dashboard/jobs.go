@@ -50,10 +50,10 @@ type jobsView struct {
 	Tabs              []stateTab
 	Rows              []jobRow
 	Actions           []jobButton
-	Queues, Kinds     []string // suggestions
+	Queues, Kinds     []string // suggestions for the fields of the filter
 	First, Next       string   // the address of the first page; the cursor of the next one
 	Order, Lead       string
-	Reached           string    // see jobList.reached
+	Reached           string    // how far a search has come, if it ran out of time
 	IsLive            bool      // the list updates itself
 	Matches           int64     // the number of matching jobs; 0 if unknown
 	ReadAt            time.Time // set only if the list is older than oldList
@@ -71,7 +71,7 @@ type jobButton struct{ Label, Address string }
 type jobRow struct {
 	queue.Record
 	Attempt      int // the number of the current, next or last attempt
-	Used         int // see view.AttemptsUsed
+	Used         int // the number of attempts to show, from view.AttemptsUsed
 	Status, Note string
 	Preview      string // the start of the payload
 

@@ -16,8 +16,9 @@ import (
 )
 
 // The figures of a queue can hide that one of its kinds is in trouble. So the page of a queue has a table of its
-// kinds, with each kind's share of the stored jobs, its failures and its duration. A kind is marked and listed
-// first if at least 5 % of its latest attempts have failed, or if it takes more than twice as long as before.
+// kinds, with each kind's share of the stored jobs, its failures and its duration. A kind that has run in the last
+// day is marked and listed first if at least 5 % of its latest attempts have failed, or if it takes at least twice
+// as long as before plus 50 ms.
 
 const (
 	listedKinds = 30

@@ -13,10 +13,11 @@ import (
 	"github.com/kelpiehq/kelpie/node/internal/web"
 )
 
-// Ada logs out at node vm1, but somebody has a copy of her cookie, and sends it to vm2. Every node can open a session
-// without Redis (see access.Session), so vm2 must learn that this one has ended. Each node therefore keeps a list of
-// logouts, and exchanges it with the list in Redis while it gets requests. If Redis does not answer, the node goes by
-// its own list, so that an operator can use the dashboard during an outage.
+// Ada logs out at node vm1, but somebody has a copy of her cookie, and sends it to vm2. Every node can verify a
+// session (a login to the dashboard) from the cookie alone, without Redis, so vm2 must learn that this session has
+// ended. Each node therefore keeps a list of logouts, and exchanges it with the list in Redis while it gets
+// requests. If Redis does not answer, the node goes by its own list, so that an operator can use the dashboard
+// during an outage.
 
 const (
 	// maxLogouts bounds the list. A full list also ends each session that is older than all of its entries, because
@@ -24,8 +25,8 @@ const (
 	maxLogouts = 1000
 
 	logoutsFresh = time.Second     // a page may use a list of this age; an action reads the list again
-	logoutsWait  = time.Second     // for Redis
-	outageLasts  = 5 * time.Second // after a failed exchange, requests do not wait for the next one
+	logoutsWait  = time.Second     // how long an exchange waits for Redis
+	outageLasts  = 5 * time.Second // for this long after a failed exchange, requests do not wait for the next one
 )
 
 type logouts struct {
@@ -34,7 +35,7 @@ type logouts struct {
 
 	mu        sync.Mutex
 	known     webstore.Logouts
-	unsent    webstore.Logouts // the part of known that Redis lacks
+	unsent    webstore.Logouts // the known logouts that Redis lacks
 	readAt    time.Time        // when the last exchange that has ended began
 	hasFailed bool             // the last exchange has failed
 	running   chan struct{}    // closed at the end of the exchange that runs now; nil if none runs
@@ -60,7 +61,8 @@ func (l *logouts) add(ctx context.Context, s access.Session) {
 	l.awaitExchange(ctx, time.Now())
 }
 
-// hasEnded reports whether the user of a session has logged out more than maxAge ago, as far as Redis can tell.
+// hasEnded reports whether the user of a session has logged out. It reads the list from Redis again if this node's
+// copy is older than maxAge, so it can miss a more recent logout at another node.
 func (l *logouts) hasEnded(ctx context.Context, s access.Session, maxAge time.Duration) bool {
 	l.awaitExchange(ctx, time.Now().Add(-maxAge))
 	l.mu.Lock()
@@ -71,8 +73,8 @@ func (l *logouts) hasEnded(ctx context.Context, s access.Session, maxAge time.Du
 	return s.Began.UnixMilli() <= slices.Min(slices.Collect(maps.Values(l.known)))
 }
 
-// awaitExchange waits for an exchange that began after since. During an outage it only starts one, so that the
-// requests do not all wait in vain.
+// awaitExchange waits for an exchange that began after the time "since". During an outage it only starts one, so
+// that the requests do not all wait in vain.
 func (l *logouts) awaitExchange(ctx context.Context, since time.Time) {
 	for ctx.Err() == nil {
 		l.mu.Lock()

@@ -11,8 +11,9 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// A search for 4711 lists a job whose payload has the order 147110 in its 300th byte. The row must show that place, or
-// the user cannot tell this job from the one that she looks for.
+// A search for 4711 also lists a job whose payload contains the order number 147110, far from its start. The job's
+// row must show the matching text with its surroundings, or the user cannot tell this job from the one that she
+// looks for.
 
 const (
 	matchContext = 40       // bytes before and after the text that has matched

@@ -9,13 +9,13 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
-// An action ends by opening a page, which shows once what has happened: "Retried 7 jobs." with a tick, or
+// An action ends by opening a page, which shows once what has happened: "Retried 7 jobs." with a check mark, or
 // "Retried 4 of 7 jobs ..." as a warning. The text travels in a cookie, so that a link cannot forge it.
 
 const (
 	noticeCookie = "kelpie-notice"
 	maxNotice    = 1200 // bytes; escapes can triple that, and a cookie may have 4,096
-	warningMark  = "!"  // before the text in the cookie; QueryEscape leaves none in the text
+	warningMark  = "!"  // begins the cookie of a warning; QueryEscape escapes each "!" in the text
 )
 
 type notice struct {
@@ -60,6 +60,6 @@ func (r *request) takeNotice() (n notice) {
 	}
 	r.setCookie(r.withPort(noticeCookie), "", deleteCookie)
 	n.Text, n.IsWarning = strings.CutPrefix(c.Value, warningMark)
-	n.Text, _ = url.QueryUnescape(n.Text) // a broken notice is none
+	n.Text, _ = url.QueryUnescape(n.Text) // a notice that cannot be decoded is not shown
 	return n
 }

@@ -14,17 +14,17 @@ import (
 )
 
 // A user clicks "Retry at most 10" twice, or clicks again because the answer was lost. The second request must not
-// retry 10 more jobs. So each form has a random field, once. The first request with that field and that content claims
-// the form, acts, and records its outcome. Later requests wait for the outcome, and show it again. A request that ends
-// in a question or an error releases the form, so that the user can send it again.
+// retry 10 more jobs. So the form of each action has a random field named "once". The first request with that field
+// and that content claims the form, acts, and records its outcome. Later requests wait for the outcome, and show it
+// again. A request that ends in a question or an error releases the form, so that the user can send it again.
 //
 // The record is in Redis, because a proxy can send the second request to another node. If Redis does not take the
-// record, the action still runs, since only one master of a Redis Cluster may be away. This node then remembers the
-// form by itself.
+// record, the action still runs: in a Redis Cluster, the master of the record may be down while the action's master
+// works. This node then remembers the form by itself.
 
 const (
-	recordWait  = 2 * time.Second  // for a call to the record in Redis
-	outcomeWait = 20 * time.Second // for the first request with a form
+	recordWait  = 2 * time.Second  // the limit for one call that reads or writes the record in Redis
+	outcomeWait = 20 * time.Second // how long a repeated request waits for the outcome of the first
 )
 
 // onceField returns the hidden field that each form with an action needs.
@@ -46,7 +46,7 @@ func (r *request) idempotencyKey(content string) *jobdata.Keyed {
 // sentForms are the forms that act on this node now, and those whose outcome Redis has not taken.
 type sentForms struct {
 	mark string   // the record of a form that this node has claimed; random
-	byID sync.Map // of *sentForm
+	byID sync.Map // id of a form -> *sentForm
 }
 
 type sentForm struct {

@@ -11,7 +11,12 @@ import (
 	"strings"
 )
 
-// question is what an action asks first. The answer repeats the request, with all its fields.
+// Many actions ask for a confirmation first, and some need values too, such as a new limit. That dialog is called a
+// question. The server remembers nothing while the user decides: the question carries all fields of the request,
+// and the answer sends them again with "confirmed=yes". If a value is wrong, the question comes back with the error
+// and with what the user has typed.
+
+// question is the dialog that an action shows before it acts.
 type question struct {
 	Title, Text, Button string
 	Harm                bool       // the action cannot be undone
@@ -19,12 +24,12 @@ type question struct {
 	Fields              []field
 	Boxes               []field // checkboxes; one with a Value is checked
 
-	Suggestions map[string][]string // by the name of a field
-	Refusal     error               // of the last answer; see wrongField
+	Suggestions map[string][]string // values to suggest, by the name of a field
+	Refusal     error               // why the last answer was refused, or nil
 }
 
-// field is an input of a question: Label [Value] After. A value in the request replaces Value, so that a question
-// comes back with all that the user has typed.
+// field is an input of a question. The page shows Label, then the input with Value, then the text After. A value in
+// the request replaces Value, so that a question comes back with all that the user has typed.
 type field struct{ Label, Name, Value, After string }
 
 // fieldError is a wrong value in a field.
@@ -103,7 +108,7 @@ func (r *request) askThen(q question, act func() error) error {
 // groupedDigits matches a number as the pages write it, at the start of a text: 10,000 or 1,200/m, but not 1,5.
 var groupedDigits = regexp.MustCompile(`^\d{1,3}(,\d{3})+\b`)
 
-// ungrouped returns a parameter whose first number has no commas.
+// ungrouped returns a parameter with the thousands separators removed from its leading number.
 func (r *request) ungrouped(name string) string {
 	return groupedDigits.ReplaceAllStringFunc(r.value(name), func(n string) string { return strings.ReplaceAll(n, ",", "") })
 }

@@ -69,7 +69,7 @@ func (r *request) queueRows(queues []*overview.Queue) []queueRow {
 		}
 		pause := r.pauseText(q)
 		if q.Trouble == "" {
-			pause = cmp.Or(pause, q.Marks()) // a paused group is no warning in its first hour
+			pause = cmp.Or(pause, q.Marks()) // a paused group is mentioned, but gets no warning icon in its first hour
 		}
 		return queueRow{q, queueURL(q.Name), sparkline(q.History.Hour), pause, q.Marks(), []queueCell{
 			count("ended a minute", q.LastMinute.Out), count("waiting", q.Waiting), cell("oldest", oldest, q.Waiting == 0, late, "c-later"),
@@ -184,7 +184,7 @@ func (r *request) queueLead(s *overview.Snapshot, q *overview.Queue, shown []ove
 	if q.OldestWaiting > time.Second && !slices.ContainsFunc(shown, func(p overview.Problem) bool { return strings.Contains(p.Detail, why) }) {
 		text += " " + why
 	}
-	// the jobs of stopped groups would stay
+	// With blocked or paused groups there is no estimate, because their jobs would stay.
 	if d, ok := q.EmptyIn(); ok && d > time.Second && q.BlockedGroups+q.PausedGroups == 0 {
 		text += " At the rate of the last two minutes, the backlog is gone in " + duration(d) + "."
 	}

@@ -19,10 +19,11 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Every page and action needs the same checks: that the request does not come from another site, who the caller is,
-// and whether the caller has the role and may use the queue. request.run makes these checks before the handler is
-// called, so that no handler can forget one. After an action the browser is sent back to where it came from, and
-// localAddress keeps such a redirect inside the dashboard.
+// Pages and actions need the same checks: that the request does not come from another site, who the caller is, and
+// whether the caller has the role and may use the queue. request.run makes these checks before the handler is
+// called, so that no handler can forget one. Public routes, such as the login page, get only the first check. After
+// an action the browser is sent back to where it came from, and localAddress keeps such a redirect inside the
+// dashboard.
 
 const maxForm = 256 << 10 // bytes
 
@@ -37,7 +38,7 @@ type request struct {
 	caller   *access.Caller
 	client   *queue.Client
 	monitor  *overview.Monitor
-	seen     *overview.Snapshot // see snapshot
+	seen     *overview.Snapshot // the result of the method snapshot, once it has been called
 	recorded []store.AuditEntry // the audit entries of its action
 	outcome  *outcome           // how its action has ended
 }

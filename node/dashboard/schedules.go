@@ -21,6 +21,11 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// The page of one schedule shows its runs, and its gaps, which are the ticks that got no run. From there an
+// operator repairs a bad night: she runs a failed tick again, or makes up for missed ticks. She can also pause,
+// resume or remove the schedule. A crontab entry is stored as one schedule for each of its hosts, so the routes
+// below /entries pause and resume all of these at once.
+
 func scheduleRoutes() []route {
 	return []route{
 		{"GET /schedules", access.Read, schedulesPage},
@@ -35,7 +40,8 @@ func scheduleRoutes() []route {
 	}
 }
 
-// withSchedule reads the schedule of the path. One of a hidden queue does not exist.
+// withSchedule reads the schedule that the path names. A schedule in a queue that the caller may not use is
+// reported as missing.
 func withSchedule(serve func(*request, queue.ScheduleInfo) error) func(*request) error {
 	return func(r *request) (err error) {
 		var s queue.ScheduleInfo
@@ -110,12 +116,13 @@ func (r *request) lastLinesOfFailure(s queue.ScheduleInfo) []string {
 	return lines
 }
 
-// retryOverlaps reports whether a retry can break the overlap policy of a schedule. An order makes it wait.
+// retryOverlaps reports whether a retry can break the overlap policy of a schedule. It cannot if the schedule's
+// jobs are ordered, because the retried job then waits for the other jobs of its group.
 func retryOverlaps(s queue.ScheduleInfo) bool {
 	return s.Overlap != queue.OverlapAllow && s.Job.Order == ""
 }
 
-// runSchedule starts a run now, or for the past tick (ms) in the field tick.
+// runSchedule starts a run now, or for the past tick (ms) in the form's field "tick".
 func runSchedule(r *request, s queue.ScheduleInfo) error {
 	q := question{Title: "Run " + s.Name + " now?", Text: "This enqueues one job of kind " + s.Job.Kind + " in " + s.Job.Queue + ". The next runs stay as planned.", Button: "Run now"}
 	var tick time.Time
@@ -149,8 +156,8 @@ func missedURL(name string, gap queue.ScheduleGap) string {
 	return link("/schedules/"+name+"/run-missed", "first", gap.First.UnixMilli(), "last", gap.Last.UnixMilli())
 }
 
-// runMissedTicks runs the missed ticks from the field first to the field last (ms). The range keeps the action to
-// the ticks that the page has shown.
+// runMissedTicks runs the missed ticks between the form's fields "first" and "last" (ms). The range keeps the
+// action to the ticks that the page has shown.
 func runMissedTicks(r *request, s queue.ScheduleInfo) error {
 	within := scheduler.TickRange{First: time.UnixMilli(jobdata.ParseInt(r.value("first"))), Last: time.UnixMilli(jobdata.ParseInt(r.value("last")))}
 	if r.value("only_last") != "" {

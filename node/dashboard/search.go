@@ -18,8 +18,8 @@ func (r *request) search() admin.Selection {
 }
 
 // selectsAll reports whether an action is meant for all jobs that match the filter. The list of a search sends the
-// field found instead of all. That field counts only together with the search, so that a request which has lost the
-// search cannot change all jobs.
+// field "found" instead of the field "all". That field counts only together with the search, so that a request
+// which has lost the search cannot change all jobs.
 func (r *request) selectsAll() bool {
 	return r.value("all") != "" || r.value("found") != "" && r.search().Searches()
 }

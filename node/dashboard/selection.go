@@ -18,9 +18,10 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// The page Dead shows 20 jobs that died in the last 10 minutes, beside 1,176 older ones with the same error. Its count,
-// its link to the list, the question of its button and the action must all mean these 20. So each of them starts from
-// the selection of the request, and a page gets an address only from selection.address, which keeps every parameter.
+// Suppose that the page "Dead" is filtered to 20 jobs that died in the last 10 minutes, while 1,176 older jobs have
+// the same error. The page's count, its link to the list, the confirmation of its Retry button and the retry itself
+// must all mean these 20. So each of them starts from the selection, which is the filter in the parameters of the
+// request. Links to these jobs come from selection.address, which keeps every parameter.
 
 // selection is the jobs that the parameters of a request select. Empty fields match all jobs.
 type selection struct {
@@ -30,10 +31,11 @@ type selection struct {
 
 	given  admin.Selection
 	params url.Values
-	now    time.Time // from which the parameter since counts back
+	now    time.Time // the time from which the parameter "since" counts back
 }
 
-// filterParams are the parameters of a selection, besides payload and meta. All from kind on are fields of admin.Selection.
+// filterParams are the parameters of a selection, besides "payload" and "meta". "kind" and the names after it are
+// fields of admin.Selection.
 var filterParams = []string{"state", "queue", "node", "kind", "group", "error", "cause", "failed", "since"}
 
 // selection reads and checks the parameters of the request. Its error names the field.
@@ -51,7 +53,8 @@ func (r *request) selection() (selection, error) {
 	s.state, s.queue, s.node = queue.State(s.params.Get("state")), s.params.Get("queue"), s.params.Get("node")
 	s.given = admin.Select(s.params.Get)
 	s.given.Payload, s.given.Meta = search.Payload, search.Meta
-	if asked := jobdata.ParseInt(r.PostForm.Get("now")); asked > 0 { // an answer means the minutes that its question meant
+	// a confirmation counts "since" from the same time as its question did
+	if asked := jobdata.ParseInt(r.PostForm.Get("now")); asked > 0 {
 		s.now = time.UnixMilli(asked)
 	}
 	if err := s.check(r); err != nil {
@@ -92,7 +95,7 @@ func (s selection) pinTime(hidden url.Values) {
 	hidden.Set("now", strconv.FormatInt(s.now.UnixMilli(), 10))
 }
 
-// redisTime is the time of the snapshot, or this node's before the first one.
+// redisTime returns the time of the snapshot, or this node's own time before the first snapshot.
 func (r *request) redisTime() time.Time { return cmp.Or(r.snapshot().At, time.Now()) }
 
 // hasOnly reports whether the selection has no other parameters than these.
@@ -129,7 +132,8 @@ func (s selection) queuesWith(snapshot *overview.Snapshot, state queue.State) (n
 	return names
 }
 
-// words describes the selection, without its queue and state. The audit log must not get the texts of a search.
+// words describes the selection, without its queue and state. The audit log must not get the texts of a search in
+// payloads or metadata, so it passes false for withTexts.
 func (s selection) words(snapshot *overview.Snapshot, withTexts bool) string {
 	var words []string
 	for _, c := range [][2]string{{"kind", "of kind %s"}, {"group", "in group %s"}, {"node", "on node %.100s"}, {"error", "with “%.100s” in the error"}} {
@@ -159,7 +163,7 @@ func (s selection) words(snapshot *overview.Snapshot, withTexts bool) string {
 	return strings.Join(words, ", ")
 }
 
-// timeWords say which time of a job the parameter since looks at.
+// timeWords say which time of a job the parameter "since" looks at.
 var timeWords = map[queue.State]string{
 	queue.Active: "enqueued in the last", queue.Waiting: "enqueued in the last", queue.Delayed: "due from now on or in the last",
 	queue.Dead: "that died in the last", queue.Completed: "completed in the last", queue.Cancelled: "cancelled in the last",

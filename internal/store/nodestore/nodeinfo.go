@@ -126,8 +126,8 @@ type NodeInfo struct {
 	// Unreadable lists up to 20 kinds with jobs that the node, or one of its pull workers, cannot read.
 	Unreadable []UnreadableJobsInfo `json:"unreadable,omitempty"`
 
-	// Passing identifies the requests that the node repeats in order to look past jobs whose kinds it may not
-	// take. Nodes that report the same value take turns in sending that request.
+	// Passing identifies the requests that the node repeats in order to look past waiting jobs of kinds that it may
+	// not take, to find jobs behind them. Nodes that report the same value take turns in sending that request.
 	Passing []string `json:"passing,omitempty"`
 
 	// Outboxes describes the outbox tables whose rows the node relays to Redis.

@@ -14,9 +14,9 @@ import (
 )
 
 // Commands such as "kelpie nodes" learn from Redis which nodes are running, and which have crashed and not come
-// back. Redis knows a node by its session, which is one run of the node. The sorted set sessions contains each live
-// session with the time of its last heartbeat, and the hash nodes contains the description that each session has
-// stored. A request to drain goes through Redis too, so the operator needs no connection to the node.
+// back. Redis knows a node by its session, which is one run of the node. The sorted set "sessions" contains each
+// live session with the time of its last heartbeat, and the hash "nodes" contains the description that each session
+// has stored. A request to drain goes through Redis too, so the operator needs no connection to the node.
 
 // Nodes returns the live nodes, sorted by name, with one entry for each session (see NodeInfo.Session). If a
 // node has not described itself yet, its entry contains only Name, Session and the fields that come from Redis.

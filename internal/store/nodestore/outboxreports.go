@@ -17,7 +17,7 @@ import (
 type OutboxReport struct {
 	At   time.Time       `json:"at"` // by Redis's clock
 	Host string          `json:"host"`
-	Info json.RawMessage `json:"info"` // an OutboxInfo
+	Info json.RawMessage `json:"info"` // a nodestore.OutboxInfo, as JSON
 }
 
 // ReportOutbox stores the status of a relay that runs on host, and replaces the outbox's earlier report. It also

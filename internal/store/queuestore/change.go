@@ -33,9 +33,9 @@ func (c Changer) Configure(ctx context.Context, op, queue string, args []any) er
 	return c.change(ctx, op, queue, sender.Command{Script: store.ConfigureScript, Args: args})
 }
 
-// SetPause calls pause.lua, which pauses or resumes a queue, or sets its limit of active jobs. paused is "1" to
-// pause and "0" to resume, and most is the new limit. An empty argument leaves its setting unchanged. op names the
-// operation in an error.
+// SetPause calls pause.lua, which pauses or resumes a queue, or sets its limit of active jobs. The argument
+// "paused" is "1" to pause and "0" to resume, and "most" is the new limit. An empty argument leaves its setting
+// unchanged. op names the operation in an error.
 func (c Changer) SetPause(ctx context.Context, op, queue, paused, most string) error {
 	return c.change(ctx, op, queue, sender.Command{Script: store.PauseScript, Args: []any{paused, most, store.Actor(ctx)}})
 }

@@ -13,9 +13,10 @@ import (
 )
 
 // An operator wants to know which groups of a queue, for example which tenants, have the most waiting jobs, or she
-// looks for a group by a part of its name. Redis keeps no index for either question, because each enqueue would
-// have to update it. So the answer takes two calls, which a caller can repeat at different intervals: SearchGroups
-// goes through all groups in short steps, and RankGroups reads the few groups that the search has found.
+// looks for a group by a part of its name (the argument "part" below). Redis keeps no index for either question,
+// because each enqueue would have to update it. So the answer takes two calls, which a caller can repeat at
+// different intervals: SearchGroups goes through all groups in short steps, and RankGroups reads the few groups
+// that the search has found.
 //
 // A new job first waits "unsorted" in the queue's inbox, until a node sorts it into the lane of its group. A lane
 // is the part of the queue that stores the waiting jobs of one group. The unsorted jobs of a group can only be
@@ -54,8 +55,8 @@ func GroupMatches(name, part string) bool {
 	return strings.Contains(strings.ToLower(name), strings.ToLower(part))
 }
 
-// LargestGroups returns the groups with the most waiting jobs among those whose name contains part, in the order
-// of RankGroups. most limits their number, and more reports that further groups match.
+// LargestGroups returns the groups with the most waiting jobs among those whose name contains part, in the order of
+// RankGroups. The argument "most" limits their number, and the result "more" reports that further groups match.
 func (c Store) LargestGroups(ctx context.Context, queue, part string, most int) (groups []RankedGroup, more bool, err error) {
 	found, err := c.SearchGroups(ctx, queue, part, most)
 	if err != nil {
@@ -66,8 +67,9 @@ func (c Store) LargestGroups(ctx context.Context, queue, part string, most int) 
 }
 
 // SearchGroups finds the groups whose name contains part, ignoring case. If more than MaxGroupMatches groups match,
-// the result is partial. It then contains the largest groups, as many as most asks for, and the group whose whole
-// name is part. With 100,000 groups the search makes 50 to 200 calls of a few milliseconds each.
+// the result is partial. It then contains the largest groups, as many as the argument "most" asks for, and the
+// group whose whole name equals part. With 100,000 groups the search makes 50 to 200 calls of a few milliseconds
+// each.
 func (c Store) SearchGroups(ctx context.Context, queue, part string, most int) (GroupSearch, error) {
 	if part != "" && jobdata.CheckGroup(part) != nil { // no name can contain it
 		return GroupSearch{}, nil

@@ -258,8 +258,9 @@ type failover struct {
 	user      string // user and password log in to the Sentinels
 	password  string
 	server    *redis.Options // the options for the connections to the Redis servers
-	id        identity       // for both servers and Sentinels
-	moving    bool           // moving=tls, which "kelpie machines apply --tls" gives to its nodes
+	id        identity       // the certificates and the password file, for both servers and Sentinels
+	// the address has moving=tls, which "kelpie machines apply --tls" sets while it switches a cluster to TLS
+	moving bool
 }
 
 const sentinelPort = "26379"
@@ -324,7 +325,8 @@ func parseSentinel(address string) (*failover, error) {
 	return f, nil
 }
 
-// withPort adds the port usual to a host that has no port. It also reports whether the host is valid.
+// withPort adds the port in the argument "usual" to a host that has no port. It also reports whether the host is
+// valid.
 func withPort(host, usual string) (string, bool) {
 	name, port, err := net.SplitHostPort(host)
 	if err != nil {

@@ -28,7 +28,7 @@ const (
 	RecentFor = time.Hour
 
 	keptFor      = 2 * RecentFor
-	programsKept = 90 * 24 * time.Hour // after the last mark of any program
+	programsKept = 90 * 24 * time.Hour // how long the list of programs is kept after the last call of Mark
 	maxPrograms  = 1000
 )
 
@@ -41,9 +41,10 @@ func Of(owner store.Owner) Store { return Store{store.Of(owner)} }
 // Release is a program together with the queues and kinds that a node serves with it. One program can appear in
 // several releases, for example if it runs both as a web server and as a worker.
 type Release struct {
-	Program string                      `json:"program"` // a checksum of the executable
-	Queues  []string                    `json:"queues"`
-	Kinds   map[string]*jsonshape.Shape `json:"kinds"` // the input of each handler
+	Program string   `json:"program"` // a checksum of the executable
+	Queues  []string `json:"queues"`
+	// the JSON shape of the payload that the handler of each kind reads
+	Kinds map[string]*jsonshape.Shape `json:"kinds"`
 }
 
 // Serves reports whether the release runs a kind in a queue.
@@ -127,8 +128,8 @@ func (c Store) Recent(ctx context.Context, known map[string]Release) (map[string
 	return recent, store.Wrap("read releases", "", "", err)
 }
 
-// IsOlder reports whether program had its first run before other had. If so, to replace other by program is a
-// rollback.
+// IsOlder reports whether "program" had its first run before the program "other" had. If so, a deploy that replaces
+// "other" with "program" is a rollback.
 func (c Store) IsOlder(ctx context.Context, program, other string) (bool, error) {
 	pipe, key := c.Pipeline(), c.Keys.Shared("programs")
 	first, otherFirst := pipe.ZScore(ctx, key, program), pipe.ZScore(ctx, key, other)

@@ -12,8 +12,8 @@ import (
 
 // A new release may be unable to decode jobs that an earlier release has stored. If such a job is due next week,
 // nobody would notice before then. So a node of the new release decodes a sample of the stored jobs. The sample
-// contains up to 1,000 jobs from each of the three keys in which jobs wait: delayed, waiting and fifo. It is read
-// in 40 pages that are spread evenly over each key, so that it also contains the jobs that are due last.
+// contains up to 1,000 jobs from each of the three keys in which jobs wait: "delayed", "waiting" and "fifo". It is
+// read in 40 pages that are spread evenly over each key, so that it also contains the jobs that are due last.
 
 const (
 	samplePages, pageSize = 40, 25

@@ -15,25 +15,26 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// This file reads the history of schedules: their last ticks, and their runs, which are the jobs that they have
-// started. The hash fired of a queue lists the ids of the runs, and lua/runs.lua adds the present state of each
-// job.
+// An operator wants to see whether a schedule has run, and how its runs have ended. So this file reads the history
+// of schedules: their last ticks, and their runs, which are the jobs that they have started. The hash "fired" of a
+// queue lists the ids of the runs, and lua/runs.lua adds the present state of each job. A schedule with the option
+// "expect" has a deadline for its runs, so Kelpie follows each of them to its end.
 //
-// A job can be deleted while its run is still listed. Suppose that the run of 01:00 completes at 01:10, and its
-// job is deleted later. If the outcome was copied into the list before that, as the next tick does, the run
-// still shows as completed. Otherwise a schedule with the option expect counts the run as failed, unless the
-// job's retention is over, and a schedule without expect counts it as a success.
+// A job can be deleted while its run is still listed. Suppose that the run of 01:00 completes at 01:10, and its job
+// is deleted later. If the outcome was copied into the list before that, as the next tick does, the run still shows
+// as completed. Otherwise a schedule with "expect" counts the run as failed, unless the job's retention is over,
+// and a schedule without "expect" counts it as a success.
 
 // ListedRuns is how many of its newest runs a schedule lists. It must equal LISTED_RUNS in lua/fire.lua.
 const ListedRuns = 20
 
-// firedFields returns all fields that a schedule can have in the hash fired, so that its history can be
-// deleted. lua/fire.lua describes them.
+// firedFields returns all fields that a schedule can have in the hash "fired", so that its history can be deleted.
+// lua/fire.lua describes them.
 func firedFields(name string) []string {
 	return []string{name, name + " runs", name + " success", name + " dead", name + " lost", name + " took"}
 }
 
-// Fired is the history of a schedule, read from the hash fired of its queue.
+// Fired is the history of a schedule, read from the hash "fired" of its queue. Gap lists the ticks that got no run.
 type Fired struct {
 	Last            int64 // the last tick in ms; 0 if none
 	Missed, Skipped int64
@@ -42,7 +43,7 @@ type Fired struct {
 	Gap             []GapSpan
 	Err             error
 
-	// The fields below are set only for a schedule with expect.
+	// The fields below are set only for a schedule with "expect".
 	Failed       ListedRun // the newest run that died or was deleted; kept for an hour, and until a later success
 	IsUnrecorded bool      // the outcome of some run is not yet copied from its job into the list: see RecordRuns
 }
@@ -68,14 +69,14 @@ type ScheduleRun struct {
 	StartedByHost bool // the host of a crontab entry started the run without a job, and this job reports the run
 }
 
-// Origin says why a schedule with expect has started a run. lua/ticks.lua has the same words.
+// Origin says why a schedule with "expect" has started a run. lua/ticks.lua uses the same words.
 type Origin string
 
-// A run has no origin if its schedule has no expect, or if release 1.8 has started it.
+// A run has no origin if its schedule lacks "expect", or if release 1.8 has started it.
 const (
 	OriginTick     Origin = "tick"
 	OriginPast     Origin = "past"     // for a past tick: a repeat, or the report of a host
-	OriginReplaced Origin = "replaced" // a tick, and a later tick has cancelled it
+	OriginReplaced Origin = "replaced" // for a tick, but a later tick has cancelled the run
 )
 
 // ListedRun is a ScheduleRun with the further facts that decide whether its schedule is late or has failed. If

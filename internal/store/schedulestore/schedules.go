@@ -15,12 +15,12 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// This file stores the definitions of schedules. The shared hash schedules contains a ScheduleRecord for each
-// name. The shared hash apps contains the sets of schedules that nodes declare, and the sweeper turns those
-// sets into records.
+// A schedule must fire whichever node is the sweeper, so its definition is stored in Redis. The shared hash
+// "schedules" contains a ScheduleRecord for each name. The shared hash "apps" contains the sets of schedules that
+// nodes declare, and the sweeper turns those sets into records.
 //
-// Each change of a record, and each new set, writes a new version into the field schedules of the shared hash
-// meta. If an operator pauses a schedule at 00:59:58, the sweeper finds another version in its next step, reads
+// Each change of a record, and each new set, writes a new version into the field "schedules" of the shared hash
+// "meta". If an operator pauses a schedule at 00:59:58, the sweeper finds another version in its next step, reads
 // that record again (see ChangesSince), and does not fire the tick 01:00.
 //
 // The version is a random text, because a counter could repeat a value after Redis has lost writes.

@@ -93,8 +93,8 @@ func (c Store) trySync(ctx context.Context, app string, names []string, plan Syn
 			history.HDel(ctx, c.Keys.Of(queue, "fired"), firedFields(name)...)
 		}
 	}
-	// Each agent repeats its sync every hour and after each outage. A write would give the schedules a new version,
-	// and the sweeper and every node would then look for changes.
+	// Each agent (the worker that runs a host's crontabs) repeats its sync every hour and after each outage. A
+	// write would give the schedules a new version, and the sweeper and every node would then look for changes.
 	if !isChange {
 		return false, nil
 	}

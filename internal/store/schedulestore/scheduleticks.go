@@ -35,14 +35,14 @@ func (d ScheduleDefinition) ReplacesWaiting() bool {
 	return cmp.Or(d.Overlap, "allow") == "allow" && cronqueue.Is(d.Queue)
 }
 
-// HasExpect reports whether the schedule has the option expect, so that Kelpie follows each run to its end.
+// HasExpect reports whether the schedule has the option "expect", so that Kelpie follows each run to its end.
 // "expect: off" counts too.
 func (d ScheduleDefinition) HasExpect() bool { return jobdata.HasExpect(d.Header) }
 
 // TickOutcome says what Fire did with a Tick.
 type TickOutcome string
 
-// The first three record the tick. The others change nothing.
+// The first three outcomes record the tick. The others change nothing.
 const (
 	TickFired   TickOutcome = "O" // the job is stored
 	TickEmpty   TickOutcome = "G" // no job was wanted
@@ -65,9 +65,9 @@ const (
 	// ManualRun, passed in place of an epoch, makes Fire start jobs without recording a tick. Each job is due
 	// at Tick.At, or now if that is 0.
 	ManualRun = 0
-	// CatchUpSuffix ends the id of a manual run that makes up for a missed tick. Fire stores such a job only
-	// while its tick is in a gap, and otherwise answers TickEmpty. Tick.After is the tick before it in the same
-	// gap, or 0.
+	// CatchUpSuffix ends the id of a manual run that makes up for a missed tick. Fire stores such a job only while
+	// its tick is in a gap (a series of ticks that got no run), and otherwise answers TickEmpty. Tick.After is the
+	// tick before it in the same gap, or 0.
 	CatchUpSuffix = "-missed"
 )
 

@@ -11,10 +11,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// A schedule with the option expect is called watched. Kelpie promises that each of its ticks completes, that a
-// person acts on the tick, or that a message reports it. lua/ticks.lua keeps track of these ticks, and this
-// file contains the types and the calls for that record. A schedule without expect has only the gaps that the
-// sweeper has left by giving up ticks.
+// A schedule with the option "expect" is called watched. Kelpie promises that each of its ticks completes, that a
+// person acts on the tick, or that a message reports it. lua/ticks.lua keeps track of these ticks, and this file
+// contains the types and the calls for that record. For a schedule without "expect", Redis records only the ticks
+// that the sweeper has given up.
 //
 // Suppose that a crontab entry ticks each minute, and Redis is down from 02:00:30 to 02:04:30. The sweeper
 // gives up the ticks 02:01 to 02:03, and Redis notes them as a gap, which means ticks without a run. But the
@@ -30,9 +30,10 @@ type GapSpan struct {
 // openFor is the least time for which a span stays open. It must equal the time in still_counts in lua/ticks.lua.
 const openFor = time.Hour
 
-// parseSpans parses the spans that lua/ticks.lua stores. A span is open for an hour, and until the schedule has
-// had a later tick and a later success. A success alone is not enough, because it may be a run by hand, which is
-// due at another time than the missed tick. After the clock was set back, no time stays in the future.
+// parseSpans parses the spans that lua/ticks.lua stores. A span is open for an hour, and until the schedule has had
+// a later tick and a later success. A success alone is not enough, because it may be a run by hand, which is due at
+// another time than the missed tick. Times in the future, which occur after the clock was set back, are replaced
+// with the present time.
 func parseSpans(text string, f Fired, now time.Time) (spans []GapSpan) {
 	past := func(ms string) time.Time { return time.UnixMilli(min(jobdata.ParseInt(ms), now.UnixMilli())) }
 	for word := range strings.FieldsSeq(text) {
@@ -79,7 +80,7 @@ type Watch struct {
 	// Ahead is how far the last tick lies in the future, after the clock was set back. Otherwise it is 0.
 	Ahead time.Duration
 
-	// Of the fields below, a schedule without expect has only Failed and HasCompleted.
+	// Of the fields below, a schedule without "expect" has only Failed and HasCompleted.
 
 	// FiresAfter is when the schedule was made, or last paused, resumed or given other times. The sweeper
 	// ignores earlier ticks.
@@ -94,7 +95,7 @@ type Watch struct {
 	Failed       ListedRun // queue.ScheduleInfo.Failed with its details
 	HasCompleted bool      // another run of the failed tick has completed
 	LateRun      ListedRun // the run that makes the schedule late, if there is one
-	IsUnrecorded bool      // see Fired
+	IsUnrecorded bool      // the outcome of some run is not yet copied from its job into the list of runs
 }
 
 // RecordRuns copies the outcomes of the ended runs of watched schedules from their jobs into the lists of runs.
@@ -102,6 +103,8 @@ type Watch struct {
 func (c Store) RecordRuns(ctx context.Context, queue string, names []string) error {
 	const noJob, isWatched = "", 1 // a manual run without a job only brings the list of runs up to date
 	args := []any{ManualRun}
+	// The values for each schedule are those of Fire: name, last tick, this tick, ticks given up, overlap policy,
+	// job id, header, payload, retention, and ScheduleRecord.From.
 	for _, name := range names {
 		args = append(args, name, 0, 0, 0, "allow", noJob, "", "", isWatched, 0)
 	}

@@ -16,18 +16,22 @@ import (
 // goroutines enqueue into one queue while a command is in flight, their 50 jobs go to Redis in the next call of
 // enqueue.lua. Each call contains the client's id and a sequence number. So if a reply is lost, the sender can
 // repeat the same call, and Redis stores nothing twice.
+//
+// A call also contains its "age": the time of Redis in the last reply before the call. Redis refuses a call that is
+// more than 5 minutes old, because it does not remember the sequence numbers for ever.
 
 // The limits of a batch and of its round trips.
 const (
 	// MaxJobs is the most jobs that share one call of enqueue.lua.
 	MaxJobs = 500
 
-	tryTimeout = 3 * time.Second // of one round trip
+	tryTimeout = 3 * time.Second // the limit for one round trip
 
-	// maxQuestions is how often prepare repeats its call of ask after a broken connection.
+	// maxQuestions is how often the method "prepare" calls the method "ask" again after a broken connection.
 	maxQuestions = 5
 
-	// maxRoundTrips limits the concurrent round trips of one client. See acquire for the reason.
+	// maxRoundTrips limits the concurrent round trips of one client, so that they do not wait for a free
+	// connection.
 	maxRoundTrips = 16
 )
 
@@ -35,7 +39,7 @@ const (
 // for it.
 type batch struct {
 	commands []*command
-	args     []any // of the whole call: EVALSHA, hash, number of keys, keys, client, sequence number, age, content
+	args     []any // the whole call: EVALSHA, hash, number of keys, keys, client, sequence number, age, content
 	age      int64 // Redis's time (ms) of the last reply before the first try
 	pushes   bool  // the next try begins with push.lua
 }
@@ -100,7 +104,8 @@ func (l *sender) build(f *batch) {
 	if rows := f.commands[0].rows; rows != nil {
 		f.args, f.age = s.AddOptional(f.args, l.c.store.Keys, l.queue, len(s.Optional)), rows.readAt
 	} else if f.hasUnique() {
-		f.args = s.AddOptional(f.args, l.c.store.Keys, l.queue, len(s.Optional)-1) // the last one is for rows
+		// the last optional key is only for outbox rows
+		f.args = s.AddOptional(f.args, l.c.store.Keys, l.queue, len(s.Optional)-1)
 	}
 	f.args = append(f.args, l.c.id, l.seq, f.age)
 	if s == store.EnqueueScript {
@@ -149,8 +154,8 @@ func (l *sender) ask(ctx context.Context, s *store.Script) (age int64, err error
 	return l.c.store.ServerTime(ctx, l.queue)
 }
 
-// limitedRoundTrip is roundTrip within maxRoundTrips. Small confirmed calls share one connection, so
-// they do not count.
+// limitedRoundTrip is roundTrip within the limit maxRoundTrips. If replies wait for confirmation by a replica,
+// small calls share one connection, so they do not count against the limit.
 func (l *sender) limitedRoundTrip(ctx context.Context, f *batch, replicas int, again bool) (store.Reply, error) {
 	bytes := 0
 	for _, m := range f.commands {
@@ -178,7 +183,7 @@ func (l *sender) roundTrip(ctx context.Context, f *batch, replicas int, again bo
 		}
 	}
 	s := l.c.store.Variant(f.commands[0].script)
-	f.args[1] = s.Lua().Hash() // a hook may have put another in its place
+	f.args[1] = s.Lua().Hash() // a go-redis hook may have replaced the hash in an earlier try
 	if replicas > 0 {
 		return l.sendAndWaitReplicas(ctx, f, replicas, again)
 	}
@@ -200,7 +205,7 @@ func (l *sender) sendAndWaitReplicas(ctx context.Context, f *batch, replicas int
 			return nil, err
 		}
 		call = pipe.Do(ctx, command...)
-		if again { // the script may have nothing left to write
+		if again { // a repeated script may write nothing, so give WAIT a write to count
 			touch = pipe.HIncrBy(ctx, l.c.store.Keys.Of(l.queue, "meta"), "enqueued", 0)
 		}
 		wait = redis.NewIntCmd(ctx, "wait", replicas, (tryTimeout / 2).Milliseconds())

@@ -19,8 +19,8 @@ import (
 // Client sends commands to any queue of one Store. It is safe for concurrent use.
 type Client struct {
 	store    *store.Store
-	patience time.Duration // see patience.go
-	id       string        // see newID
+	patience time.Duration // how long a command without a reply is repeated
+	id       string        // the id by which Redis recognizes this client's repeated commands
 	direct   bool          // the Redis client obeys the deadlines of contexts, so callers may send by themselves
 	senders  sync.Map      // queue -> *sender
 	singles  sync.Pool     // finished commands of one job, for reuse
@@ -28,7 +28,7 @@ type Client struct {
 	sharing  atomic.Int32  // the number of further round trips, which share a connection
 
 	running sync.WaitGroup
-	gate    sync.RWMutex // held while running grows, and while closed closes
+	gate    sync.RWMutex // held to add to the field "running", and to close the channel "closed"
 	closed  chan struct{}
 	once    sync.Once
 }
@@ -55,8 +55,8 @@ func (c *Client) sender(queue string) *sender {
 	return l.(*sender)
 }
 
-// Command is a call of a script that changes a queue and stores no new job, such as cancel.lua. The script's first
-// arguments must be the client, the sequence number and the age, which the sender fills in.
+// Command is a call of a script that changes a queue, such as cancel.lua. Enqueues do not use it. The script's
+// first arguments must be the client, the sequence number and the age (see batch.go), which the sender fills in.
 type Command struct {
 	Script   *store.Script
 	Args     []any // the arguments after those three
@@ -84,7 +84,7 @@ func (c *Client) Restore(ctx context.Context, queue string) error {
 }
 
 // Close makes the client refuse new commands with jobdata.ErrClosed. It then waits for the commands that it has
-// accepted, and for the goroutines of Go. It is safe to call Close more than once.
+// accepted, and for the goroutines that Client.Go has started. It is safe to call Close more than once.
 func (c *Client) Close() {
 	c.once.Do(func() {
 		c.gate.Lock()

@@ -74,8 +74,9 @@ func (c *Client) Begin(ctx context.Context, jobs []Job) Pending {
 	return Pending{l, m, l.begin(ctx, m)}
 }
 
-// BeginOne is Begin for one job of a stream, in which it has the position at. stops keeps the stream from leaving a
-// gap in a strict group: see strictbatch.go. If BeginOne returns an error, that is the job's result.
+// BeginOne is Begin for one job of a stream of jobs. "at" is the job's position in the stream. "stops" records the
+// stream's failures, so that no job of a strict group is stored after an earlier job of that group has failed. If
+// BeginOne returns an error, that is the job's result.
 func (c *Client) BeginOne(ctx context.Context, job *Job, stops *store.Stops, at int) (Pending, error) {
 	l, m := c.sender(job.Queue), c.enqueueOne(job)
 	if job.Terms.Group != "" {
@@ -93,7 +94,8 @@ func (c *Client) BeginOne(ctx context.Context, job *Job, stops *store.Stops, at 
 // IsDone reports whether Await would return without waiting.
 func (p Pending) IsDone() bool { return p.err != nil || len(p.m.done) > 0 }
 
-// Await waits for the reply of Redis, or until ctx ends. It then calls each with the index and the result of each job.
+// Await waits for the reply of Redis, or until ctx ends. It then calls the function "each" with the index and the
+// result of every job.
 func (p Pending) Await(ctx context.Context, each func(int, Result)) {
 	outcomes, err := "", p.err
 	if err == nil {

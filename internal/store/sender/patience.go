@@ -48,9 +48,9 @@ func (l *sender) awaitRepeat(f *batch, err error, until time.Time, try int) bool
 	return mayPass && time.Now().Before(until) && !abandoned(f.commands) && l.pause(try)
 }
 
-// mayWaitLonger reports whether m has much more patience left than first, and so must stay out of the batch
-// that begins with first. A batch is retried until the deadline of its last command, so m would make the older
-// commands wait too long. This matters only after a batch has given up: see patienceEnd.
+// mayWaitLonger reports whether m has much more patience left than the command "first", and so must stay out of the
+// batch that begins with that command. A batch is retried until the deadline of its last command, so m would make
+// the older commands wait too long. This matters only after a batch has given up: see patienceEnd.
 func (l *sender) mayWaitLonger(m, first *command) bool {
 	return l.gaveUp && min(m.patienceEnd.Sub(first.patienceEnd), time.Until(m.patienceEnd)) > sharedPatience
 }

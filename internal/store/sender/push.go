@@ -40,9 +40,10 @@ const scheduleKeys, capacityKeys = 5, 6
 // pushCall contains the buffers that a sender reuses between its calls of push.lua. go-redis gets pointers to
 // these fields, which avoids an allocation for each argument.
 type pushCall struct {
-	start   []any // the arguments with which every call begins
-	args    []any
-	allKeys bool // the queue has had a limit, a capacity, a retention or a log
+	start []any // the arguments with which every call begins
+	args  []any
+	// push.lua has asked for more keys, because the queue has had a limit, a capacity, a retention or a log
+	allKeys bool
 
 	before, after, lastSecond, counter, head, tail opaque // see ARGV in push.lua
 }

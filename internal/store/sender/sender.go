@@ -19,8 +19,8 @@ import (
 // the call with the number 18. If the reply to a call is lost, the sender repeats the call with the same number, and
 // sends nothing else until it knows the outcome or gives up.
 //
-// This file contains that loop. It also keeps the queue in the registry of queues, because nodes and operators find
-// a queue only there.
+// This file contains that loop. It also keeps the queue in the registry of queues, because the sweeper and the
+// lists for operators know only the queues in that registry.
 
 // registeredFor is how long a sender assumes that its queue is registered. go-redis
 // replaces a broken idle connection without an error, so the sender would not notice that
@@ -40,25 +40,25 @@ type sender struct {
 
 	mu      sync.Mutex
 	waiting []*command
-	busy    bool // a goroutine sends
+	busy    bool // a goroutine is sending
 	lone    bool // the last batch had one caller, Redis answered quickly, and nobody came meanwhile
 
-	// only the sending goroutine uses these
+	// Only the sending goroutine uses the fields below.
 	seq           int64
-	registeredAt  time.Time     // when the queue was put into the registry; zero: not yet, or another Redis may answer
-	checkedAt     time.Time     // when the format was checked; zero as above
-	wasRegistered bool          // at any time
-	hasEnqueued   bool          // Redis has answered an enqueue, at any time
-	keysChecked   bool          // a single job has had all keys checked since registeredAt
+	registeredAt  time.Time     // when the queue was last registered; zero before that, and after a failed round trip
+	checkedAt     time.Time     // when the data format was last checked; zero in the same cases
+	wasRegistered bool          // this sender has registered the queue at some time
+	hasEnqueued   bool          // Redis has answered an enqueue of this sender at some time
+	keysChecked   bool          // a single job has gone through enqueue.lua, which checks all keys, since registeredAt
 	gaveUp        bool          // the last batch reached no master in time
-	sent          *store.Script // the last one
-	head          []any         // the start of its commands
+	sent          *store.Script // the script of the last batch
+	head          []any         // the start of each call of that script: EVALSHA, hash and keys
 	pushCall      pushCall
 	limit         directLimit
 }
 
-// command is the request of one caller: a Command, or jobs to store. When done has a value, outcomes and err belong to
-// the caller.
+// command is the request of one caller: a Command, or jobs to store. Once the channel "done" has a value, the
+// fields "outcomes" and "err" belong to the caller.
 type command struct {
 	script   *store.Script
 	args     []any // the arguments after client, sequence number and age; empty if the command stores jobs
@@ -75,10 +75,10 @@ type command struct {
 
 	isPooled bool // the command comes from enqueueOne
 
-	stops *store.Stops // of the caller's batch, if this is one job of it and has a group
-	at    int          // its position there
+	stops *store.Stops // the failures in the caller's stream of jobs; nil unless the job is in a stream and has a group
+	at    int          // the job's position in that stream
 
-	gone     atomic.Bool // the caller has left
+	gone     atomic.Bool // the caller has stopped waiting
 	done     chan struct{}
 	outcomes string
 	owners   []string // by job: the id that holds its key, if it is a duplicate
@@ -120,7 +120,7 @@ func (l *sender) await(ctx context.Context, m *command) (string, error) {
 	}
 	m.gone.Store(true)
 	select {
-	case <-m.done: // at the same moment
+	case <-m.done: // the outcome has arrived just as ctx ended
 		return m.outcomes, m.err
 	default:
 		return "", fmt.Errorf("%w: %w", jobdata.ErrUnknown, &store.EndedError{Why: store.EndOf(ctx), Sent: true})
@@ -177,7 +177,7 @@ func (l *sender) run() {
 	batches.Put(f)
 }
 
-// deliverAndAwaitNext delivers the outcomes of a batch that had to be confirmed, and then gives the callers a
+// deliverAndAwaitNext delivers the outcomes of a batch that a replica had to confirm, and then gives the callers a
 // moment to come back with their next commands. Confirming is slow, so they should share the next batch too.
 func (l *sender) deliverAndAwaitNext(f *batch, outcomes string, err error) {
 	waiting := func() int {
@@ -264,8 +264,9 @@ func (l *sender) decide(f *batch) (string, error) {
 	return l.repeat(ctx, f, false)
 }
 
-// repeat sends an encoded batch again and again, until its outcome is known, the patience has passed, or
-// every caller has left. unknown says that an earlier copy of the batch may have reached Redis.
+// repeat sends an encoded batch again and again, until its outcome is known, the client's patience (its time for
+// retries) has passed, or every caller has left. The argument "unknown" says that an earlier copy of the batch may
+// have reached Redis.
 func (l *sender) repeat(ctx context.Context, f *batch, unknown bool) (string, error) {
 	replicas := 0
 	for _, m := range f.commands {

@@ -15,10 +15,10 @@ import (
 )
 
 // The scripts keep the keys of a queue consistent, but a loss of data in Redis, or a command typed by hand, can
-// break them. A job can then be held by a session that no longer exists, or have a body but no state, and would
-// never run again. So the sweeper regularly checks two things. It compares the sessions that hold jobs with the
-// live sessions (Holders and Sessions). And it compares the number of bodies with the number of ids, and repairs a
-// queue in which they differ (Audit).
+// break them. A job can then be held by a session that no longer exists, or have a body (its stored header and
+// payload) but no state, and would never run again. So the sweeper regularly checks two things. It compares the
+// sessions that hold jobs with the live sessions (Holders and Sessions). And it compares the number of bodies with
+// the number of ids, and repairs a queue in which they differ (Audit).
 
 // Holders lists the sessions that may claim jobs from a queue, and those that hold one of its jobs. A
 // session that is marked gone is listed as long as it holds a job.
@@ -86,7 +86,7 @@ func (s *holderScan) add(seen map[string]bool) (more bool, err error) {
 	return next != 0, nil
 }
 
-// marked returns the session of an entry in the hash holders, or "" if the session is marked as gone.
+// marked returns the session of an entry in the hash "holders", or "" if the session is marked as gone.
 func marked(session, turn string) string {
 	if strings.HasPrefix(turn, "gone") {
 		return ""
@@ -94,7 +94,7 @@ func marked(session, turn string) string {
 	return session
 }
 
-// holding returns the session of an entry in the hash active.
+// holding returns the session of an entry in the hash "active".
 func holding(_, token string) string {
 	_, session := jobdata.SplitToken(token)
 	return session
@@ -224,8 +224,8 @@ func (t tally) sum() (n int64, err error) {
 	return n, err
 }
 
-// suspects samples ids and returns those that seem to lack a body or a state. That includes
-// most sampled jobs in fifo, since only the repair script can search that list.
+// suspects samples ids and returns those that seem to lack a body or a state. That includes most sampled jobs in
+// the list "fifo", since only the repair script can search that list.
 func (c Store) suspects(ctx context.Context, queue string) ([]any, error) {
 	jobs := c.Keys.Of(queue, "jobs")
 	pipe := c.Pipeline()

@@ -11,5 +11,5 @@ import "github.com/kelpiehq/kelpie/internal/store"
 // Store adds the calls of this package to a [store.Store].
 type Store struct{ *store.Store }
 
-// Of returns the calls of this package for the namespace of s. It does no I/O and allocates nothing.
+// Of returns the calls of this package for the namespace of owner. It does no I/O and allocates nothing.
 func Of(owner store.Owner) Store { return Store{store.Of(owner)} }

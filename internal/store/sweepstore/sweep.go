@@ -21,9 +21,9 @@ import (
 // carries the sweeper's epoch, a number that rises with each election. A queue that has seen a higher epoch refuses
 // the call with a store.FencedError.
 
-// NewEpoch gives the holder of the sweeper lock a new epoch, a number by which queues refuse earlier
-// sweepers. It is higher than both the last epoch and seen. NewEpoch returns ErrLockLost if the value of the
-// lock is not lockValue.
+// NewEpoch gives the holder of the sweeper lock a new epoch, a number by which queues refuse earlier sweepers. It
+// is higher than both the last epoch and the argument "seen". NewEpoch returns ErrLockLost if the value of the lock
+// is not lockValue.
 func (c Store) NewEpoch(ctx context.Context, lockValue string, seen int64) (int64, error) {
 	r, err := c.Run(ctx, store.RaiseScript, jobdata.SharedName, lockValue, seen)
 	if err != nil {
@@ -92,8 +92,8 @@ func (c Store) NextDue(ctx context.Context, queues []string) []Due {
 	return out
 }
 
-// QueuesJoined returns those of the queues whose hash holders lists the session, in one round trip. The
-// session holds no job in the other queues. A queue that cannot be read is returned too.
+// QueuesJoined returns the queues whose hash "holders" lists the session, in one round trip. The session holds no
+// job in the other queues. A queue that cannot be read is returned too.
 func (c Store) QueuesJoined(ctx context.Context, session string, queues []string) (known []string) {
 	pipe := c.Pipeline()
 	joined := make([]*redis.BoolCmd, len(queues))

@@ -16,8 +16,8 @@ import (
 // Logouts maps the id of each session whose user has logged out to the time of its login, in milliseconds.
 type Logouts map[string]int64
 
-// ExchangeLogouts adds the logouts in more to the shared set, and returns the contents of the set. The argument
-// most limits the size of the set: the logouts with the newest logins stay, and the others are deleted. The whole
+// ExchangeLogouts adds the logouts in "more" to the shared set, and returns the contents of the set. The argument
+// "most" limits the size of the set: the logouts with the newest logins stay, and the others are deleted. The whole
 // set expires when no logout has been added for keptFor.
 func (s Store) ExchangeLogouts(ctx context.Context, more Logouts, most int, keptFor time.Duration) (Logouts, error) {
 	key := s.Keys.Shared("logouts")
