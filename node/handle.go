@@ -83,8 +83,8 @@ func register[In any](n *Node, kind queue.Kind[In], h jobrun.Handler, faults ...
 	}
 }
 
-// reportFaults keeps the faults of a handler or a relay for Check. After the start nobody calls Check,
-// so it logs them. The caller holds n.changing.
+// reportFaults keeps the faults of a handler or a relay, so that Check can return them. After the start (isLate)
+// the node calls Check no more, so reportFaults logs the faults instead. The caller holds n.changing.
 func (n *Node) reportFaults(isLate bool, texts ...string) {
 	for _, text := range texts {
 		if isLate {
@@ -99,9 +99,9 @@ func (n *Node) handle(kind string, h jobrun.Handler) {
 	n.handlers.Replace(n.handlers.With(map[string]jobrun.Handler{kind: n.wrap(h)}))
 }
 
-// wrap adds the middleware to h. Before each attempt, the returned handler also stores the options that the job
-// has got from its kind's definition, and gives the job access to the clock of Redis. Afterwards it lets an
-// unreadable job wait for another release.
+// wrap adds the middleware to h. Before each attempt, the returned handler also stores the options that the job has
+// got from its kind's definition, and gives the job access to the clock of Redis. If the job's payload cannot be
+// decoded, it lets the job wait for another release of the program that may be able to decode it.
 func (n *Node) wrap(h jobrun.Handler) jobrun.Handler {
 	h = jobrun.Chain(h, n.cfg.Middleware)
 	return func(ctx context.Context, c *jobrun.Claim) error {

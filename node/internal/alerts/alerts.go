@@ -1,8 +1,9 @@
-// Package alerts runs a node's share of the notifications. Package notifier has the messages and their delivery.
+// Package alerts runs the background loops with which a node tells people about problems, so that nobody has to
+// watch the dashboard. Package notifier words the messages and delivers them.
 //
-// [Set.Start] watches for problems, delivers the jobs that report them, and calls the outside monitor. All of that
-// needs Redis. [Set.WatchRedis] reports an outage of Redis itself, so it already runs while a starting node waits
-// for Redis.
+// [Set.Start] starts three loops, which all need Redis. One looks for problems and enqueues a job for each message,
+// and one runs those jobs. The third regularly calls an outside monitor, which raises an alarm if the calls stop.
+// [Set.WatchRedis] reports an outage of Redis itself, so it already runs while a starting node waits for Redis.
 package alerts
 
 import (
@@ -24,14 +25,14 @@ import (
 
 // Env is what the notifications need from their node.
 type Env struct {
-	Name     string // of the node
-	ID       string // of the process
+	Name     string // the name of the node
+	ID       string // identifies this process among the nodes
 	Prefix   string
-	StateDir string // or ""
+	StateDir string // the node's state directory, or ""
 
-	Target    notifier.Target // the setting notify, or ""
-	Monitor   notifier.Target // the setting notify_alive, or ""
-	Dashboard string          // its URL, or ""
+	Target    notifier.Target // where messages go (the setting "notify"), or ""
+	Monitor   notifier.Target // the URL of the outside monitor (the setting "notify_alive"), or ""
+	Dashboard string          // the URL of the dashboard, for links in messages, or ""
 
 	Log      zerolog.Logger
 	Redis    *conns.Set
@@ -43,7 +44,7 @@ type Env struct {
 	Ready     func() error // why the node takes no jobs, or nil
 }
 
-// Set has the loops of one node.
+// Set runs the notification loops of one node.
 type Set struct {
 	env Env
 
@@ -52,7 +53,7 @@ type Set struct {
 	client atomic.Pointer[queue.Client]
 }
 
-// New starts nothing yet.
+// New returns a Set whose loops do not run yet.
 func New(env Env) *Set { return &Set{env: env} }
 
 // Start starts the loops that need Redis. Call it once, after gossip has started.
@@ -61,7 +62,8 @@ func (s *Set) Start(ctx context.Context) (stop func(), err error) {
 	if e.Target == "" && e.Monitor == "" {
 		return func() {}, nil
 	}
-	rdb, client, err := e.Redis.Connect(2, conns.CallTimeout) // its own pool, so that it cannot delay jobs
+	// a pool of its own, so that notifications cannot delay jobs
+	rdb, client, err := e.Redis.Connect(2, conns.CallTimeout)
 	if err != nil {
 		return nil, err
 	}
@@ -99,7 +101,8 @@ func (s *Set) handler() jobrun.Handler {
 	case s.env.Handlers.Of(target.Kind()) == nil:
 		return nil
 	}
-	return func(ctx context.Context, c *jobrun.Claim) error { // a reload may replace it
+	// looks the handler up for each job, because a reload may replace it
+	return func(ctx context.Context, c *jobrun.Claim) error {
 		if h := s.env.Handlers.Of(c.Kind); h != nil {
 			return h(ctx, c)
 		}

@@ -14,24 +14,29 @@ import (
 	"github.com/kelpiehq/kelpie/node/internal/waits"
 )
 
-// This file applies the rule of package outage to Redis. There is an outage while Redis answers the heartbeats of
-// neither this node nor any peer. All nodes gossip whether they reach Redis, also those without the setting notify
-// and nodes of release 1.9.
+// Ordinary notifications are jobs, so they cannot report that Redis is down. For that case each node with the
+// setting "notify" checks once a second whether Redis answers its own heartbeats or those of any peer. If Redis has
+// answered none of them for a minute, one node posts an alert directly over HTTP, provided that the setting is a
+// URL. When Redis is back, a node enqueues the all-clear as a job.
 //
-// A node that starts during an outage cannot gossip, because the key and the addresses of its peers are in Redis.
-// Its state directory tells it whether the alert was sent before its restart.
+// The nodes agree by gossip on who sends a message, as package outage describes. They gossip whether they reach
+// Redis even if they lack the setting "notify" or run release 1.9.
+//
+// A node that starts during an outage usually cannot gossip, because the key and the addresses of its peers are in
+// Redis. A file in its state directory tells it whether the alert was sent before its restart.
 
 const (
 	lookEvery = time.Second
-	noteFile  = "outage" // in the state directory
+	noteFile  = "outage" // the name of that file
 )
 
-// WatchRedis reports outages of Redis until stop is called. It does nothing without the setting notify.
+// WatchRedis reports outages of Redis until stop is called. It does nothing without the setting "notify".
 func (s *Set) WatchRedis(ctx context.Context) (stop func()) {
 	if s.env.Target == "" {
 		return func() {}
 	}
-	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx)) // a drain may take long
+	// keep watching while the node drains, which may take long
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -48,7 +53,8 @@ func (s *Set) WatchRedis(ctx context.Context) (stop func()) {
 	return func() { cancel(); <-done }
 }
 
-// look shows the alarm the present state, and sends the message that is due.
+// look tells the alarm whether Redis is down and what the peers have announced. If the alarm then says that this
+// node must send a message, look sends it.
 func (s *Set) look(ctx context.Context, alarm *outage.Alarm) {
 	e := s.env
 	isDown := !e.HasJoined() || e.Redis.IsFailing("heartbeat")
@@ -73,7 +79,8 @@ func (s *Set) look(ctx context.Context, alarm *outage.Alarm) {
 	alarm.Sent(time.Now(), err)
 }
 
-// send posts an alert directly. An all-clear becomes a job, as other notifications do.
+// send posts an alert directly over HTTP. It enqueues an all-clear as a job like other notifications, because Redis
+// is back by then.
 func (s *Set) send(ctx context.Context, r outage.Report, peers int) error {
 	e := s.env
 	if r.Until.IsZero() {

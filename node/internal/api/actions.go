@@ -145,7 +145,8 @@ func cancelJob(c *call) error {
 	return c.reply(http.StatusOK, jobState{id, c.jobQueue(), state})
 }
 
-// mayRetryWith refuses the options that edit a job to a caller with only the role retry.
+// mayRetryWith refuses the options that edit a job, "priority" and "from_start", unless the caller has the role
+// "operate".
 func (c *call) mayRetryWith(o queue.RetryOptions) error {
 	if admin.EditsJobs(o) && !c.caller.Has(access.Operate) {
 		return forbidden.errorf("%s lacks the role operate, which it needs for priority and from_start", c.caller.Label())
@@ -256,7 +257,7 @@ func bulkRoute[B bulkBody](verb string, a admin.JobAction) route {
 	}
 }
 
-// withOptions gives a retry the options of the body, which other actions refuse.
+// withOptions adds the options in the body to a retry. For any other action it refuses these options.
 func (s selection) withOptions(c *call, a admin.JobAction) (admin.JobAction, error) {
 	var all faults
 	o := queue.RetryOptions{Over: parseField(&all, "over", s.Over, input.Duration), Priority: s.Priority, FromStart: s.FromStart}

@@ -23,7 +23,7 @@ import (
 
 // A JSON request body is checked against the same schema that the OpenAPI document publishes for its route. So the
 // documentation and the checks cannot drift apart, and a misspelt field is refused instead of ignored. The caller
-// gets all faults in one response, each with the path of its field.
+// gets up to 20 faults in one response, each with the path of its field.
 
 // decode checks the body against the schema of route.body, and stores it in v.
 func (c *call) decode(v any) error {
@@ -106,7 +106,8 @@ func (b *bodyCheck) value(s *jsonschema.Schema, path, text []byte) {
 	}
 	switch want, first := typeOf(s), text[0]; {
 	case want == "", want == "boolean" && (first == 't' || first == 'f'), first == 'n' && slices.Contains(s.Types, "null"):
-	case s.Items != nil && s.Items.Ref == refPrefix+"AddedJob": // see addedJobs
+	// skipped, so that a bad added job fails only its own job and not the request
+	case s.Items != nil && s.Items.Ref == refPrefix+"AddedJob":
 	case want == "object" && first == '{' && s.AdditionalProperties != nil && typeOf(s.AdditionalProperties) != "": // a map: its reader checks it
 	case want == "object" && first == '{':
 		b.object(s, path, text)

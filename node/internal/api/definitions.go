@@ -14,6 +14,10 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// A producer may enqueue a job without knowing the attempts, timeout and backoff that the worker's code defines for
+// its kind. So a pull worker sends these definitions with each poll, and the node gives a leased job each option
+// that the producer has not chosen. The functions here parse the definitions.
+
 // definitionsHeader carries the options that a worker defines for its kinds. For example, a poll with the kinds
 // ["mail", "report"] may have this value:
 //

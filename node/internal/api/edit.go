@@ -13,7 +13,7 @@ import (
 
 // A job with a wrong payload, kind or queue would fail again after a retry. These routes let an operator correct it
 // in place, or enqueue a corrected copy. An edit can make a job do anything and reveals its content, so it needs
-// both the roles operate and payload. A copy is also allowed with enqueue and payload.
+// both the roles "operate" and "payload". A copy is also allowed with the roles "enqueue" and "payload".
 
 // newValues are the fields that an edit can set in many jobs at once. A payload can be set only in a single job.
 type newValues struct {

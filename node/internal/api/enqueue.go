@@ -162,7 +162,7 @@ type jobStream struct {
 	upload // its budget is renewed for each chunk
 	*streamMemory
 	out    bytes.Buffer // lines of the answer that are not sent yet
-	media  string       // of the answer
+	media  string       // the media type of the answer
 	totals enqueueTotals
 	stops  input.Stops
 	first  *problem // the error of the first failed job, extended by the faults of later jobs

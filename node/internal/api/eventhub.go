@@ -12,8 +12,9 @@ import (
 )
 
 // A node can serve up to 200 event streams (see events.go), and many of them want the same data. Two types share
-// that work. endHub reads the ends of a queue's jobs from Redis once, and hands them to every stream that wants
-// them. excerpts encodes the counts of a snapshot once for all streams with the same selection.
+// that work among the streams. endHub reads from Redis once which jobs of a queue have ended, and hands each such
+// event, called an end, to every stream that wants it. The type excerpts encodes the counts of the queues and the
+// list of nodes once for all streams that have selected the same.
 
 // maxUnread is how many ended jobs may wait in the inbox of one stream.
 const maxUnread = 20_000

@@ -23,7 +23,7 @@ import (
 
 const (
 	mediaEvents  = "text/event-stream"
-	maxStreams   = 200 // of one node
+	maxStreams   = 200 // the most open streams at one node
 	pollInterval = time.Second
 	keepAlive    = 15 * time.Second
 )
@@ -61,7 +61,7 @@ func eventRoutes() []route {
 // eventStream is one request for events.
 type eventStream struct {
 	*call
-	queues []string // none: all
+	queues []string // the queues that the caller has asked for; nil means all
 	what   []string
 	ended  inbox
 	sent   map[string][]byte // the last data of each event

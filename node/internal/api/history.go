@@ -16,8 +16,9 @@ import (
 )
 
 // These routes answer two questions about the past: how many jobs a queue has handled over time, and who has
-// changed what (the audit log). A token that is limited to some queues sees only their part. The handlers that
-// change something write the audit log through the method operator, which is at the end of this file.
+// changed what (the audit log). A token that is limited to some queues sees only their part. The handlers of
+// operators' actions, such as a retry or a pause, write the audit log through call.operator at the end of this
+// file.
 
 type auditLog struct {
 	Entries []view.Act `json:"entries" doc:"The newest first."`

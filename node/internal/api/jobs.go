@@ -24,12 +24,12 @@ import (
 // These routes read jobs: one job by its id, a filtered list, or a summary of the dead jobs. With ?wait=, a request
 // stays open until its job has ended, which is how a producer gets a result.
 //
-// What a caller sees depends on its roles. With only the role enqueue, it gets the state and the result of a job.
-// The role read adds the details and the errors, and the role payload adds the content.
+// What a caller sees depends on its roles. With only the role "enqueue", it gets the state and the result of a job.
+// The role "read" adds the details and the errors, and the role "payload" adds the content.
 
 const (
-	maxJobWait      = time.Minute // requests that may wait at one node at the same time
-	maxWaiters      = 10_000      // of one node
+	maxJobWait      = time.Minute // the longest wait that a request may ask for
+	maxWaiters      = 10_000      // the most requests that may wait at one node at the same time
 	jobsPerPage     = 50
 	maxFilterValues = 1000 // kinds or reasons in a filter; each job is compared with all of them
 )

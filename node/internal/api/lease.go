@@ -31,7 +31,7 @@ import (
 // as little as it can in a settlement, because a refused result makes a finished job run again.
 
 const (
-	maxLeases    = 100 // in one call
+	maxLeases    = 100 // the most leases in one call
 	maxSlots     = 1_000_000
 	defaultLease = 30 * time.Second
 )
@@ -359,8 +359,9 @@ func (c *call) readSettlements(body []byte) ([]pull.Settlement, error) {
 	return all, wrong.err()
 }
 
-// snoozeForTurn is the error text with which a pull worker says that it has snoozed a job to wait for a turn. The
-// text travels in the field error, because nodes of 1.9 would refuse a field of its own.
+// snoozeForTurn is the error text with which a pull worker says that it has snoozed a job to wait for a turn,
+// because the job's batch handler already runs as many calls as it may. The text travels in the field "error",
+// because nodes of 1.9 would refuse a field of its own.
 const snoozeForTurn = "turn"
 
 // parse converts a settlement to the form of package pull. It ignores fields that do not belong to the outcome,

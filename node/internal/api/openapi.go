@@ -13,8 +13,8 @@ import (
 )
 
 // Users generate clients from the OpenAPI document at /openapi.json. The document is not written by hand. It is
-// built from the table of routes and the Go types of their bodies, so that it always describes what the node really
-// does. schema.go derives the schemas of those types.
+// built from the table of routes and the Go types of their bodies, so that it follows changes of the code.
+// schema.go derives the schemas of those types.
 
 // document is the OpenAPI document.
 type document struct {

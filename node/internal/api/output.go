@@ -19,8 +19,9 @@ import (
 
 // A running job can write output, such as the text that a program prints, and others can follow it live. A pull
 // worker sends that text with one route, and readers fetch it with the other. Both sides give byte offsets. So a
-// repeated write adds nothing twice, and a reader can continue where it stopped. The fence tells a reader when a
-// new attempt has started the output again.
+// repeated write adds nothing twice, and a reader can continue where it stopped. Each answer also has the fence
+// (the rising number) of the attempt that began the output, so that a reader notices when a new attempt has started
+// the output again.
 
 type leaseOutput struct {
 	Lease  string `json:"lease"`

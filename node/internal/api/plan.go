@@ -18,7 +18,7 @@ import (
 // 4,631 jobs match, which is 10 % more. Otherwise it acts, and streams its progress.
 //
 // The node remembers nothing between the two requests. Where the exact jobs matter, the first answer contains the
-// field counted, which identifies them. The caller sends it back, and the action then changes no other jobs.
+// field "counted", which identifies them. The caller sends it back, and the action then changes no other jobs.
 
 // leftLimit is the largest number of ids in actionProgress.LeftIDs.
 const leftLimit = 1000

@@ -12,16 +12,18 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// The job of a crontab's line has one attempt. If the answer to a poll got lost, the run in that answer
-// would never start. So the agent repeats a failed poll with the same Idempotency-Key, and this node
-// then sends the jobs again.
+// The agent ("kelpie cron") polls a node for the jobs of its host's crontab entries. Such a job has only one
+// attempt, so if the answer to a poll got lost, the job in that answer would never run. The agent therefore repeats
+// a failed poll with the same Idempotency-Key. The node remembers for a minute which jobs it has sent under each
+// key, and answers a repeat with those of them that have not ended.
 
 const (
 	pollsKeptFor   = time.Minute
-	maxKeptAnswers = 16 << 20 // bytes of jobs; the job of a line has about 600
+	maxKeptAnswers = 16 << 20 // the most bytes of remembered jobs; the job of a crontab entry has about 600
 )
 
-// keyedPolls has the polls with a key that are open, or that were answered with jobs.
+// keyedPolls remembers the polls with an Idempotency-Key that are still waiting, or that were recently answered
+// with jobs.
 type keyedPolls struct {
 	mu       sync.Mutex
 	byKey    map[pollKey]*keyedPoll
@@ -46,12 +48,14 @@ type sentJob struct {
 	json  []byte
 }
 
-// isRepeatable reports that a poll is an agent's, and has a key.
+// isRepeatable reports whether a poll asks for durable leases in the queue of one host's crontab entries, and has
+// an Idempotency-Key.
 func (c *call) isRepeatable(r pull.Request) bool {
 	return len(r.Queues) == 1 && cronqueue.Is(r.Queues[0]) && r.Durable && c.r.Header.Get(keyHeader) != ""
 }
 
-// leaseOnce is Lease for a poll that isRepeatable. A repeat ends the first poll if that still waits.
+// leaseOnce leases jobs for a repeatable poll. If the poll repeats an earlier poll, leaseOnce ends that poll, and
+// returns its jobs that are still open. It leases new jobs only if there are none.
 func (c *call) leaseOnce(ctx context.Context, r pull.Request) (jobs []sentJob, err error) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
@@ -60,7 +64,7 @@ func (c *call) leaseOnce(ctx context.Context, r pull.Request) (jobs []sentJob, e
 	defer c.polls.end(own)
 	if first != nil {
 		first.stop()
-		<-first.ended // its calls to Redis have timeouts
+		<-first.ended // this cannot hang, because the first poll's calls to Redis have timeouts
 		own.jobs = first.jobs
 		if jobs, err = c.stillOpen(ctx, first.jobs); err != nil || len(jobs) > 0 {
 			return jobs, err
@@ -78,7 +82,8 @@ func sentJobs(claims []*jobrun.Claim) (jobs []sentJob) {
 	return jobs
 }
 
-// stillOpen leaves out the jobs that have ended or were cancelled since they were sent.
+// stillOpen leaves out the jobs that have ended or were cancelled since they were sent. It finds that out by
+// sending a heartbeat for each lease.
 func (c *call) stillOpen(ctx context.Context, jobs []sentJob) (open []sentJob, _ error) {
 	if len(jobs) == 0 {
 		return nil, nil
@@ -129,7 +134,7 @@ func (k *keyedPolls) end(p *keyedPoll) {
 	k.bytes += p.size()
 }
 
-// forget keeps a repeat that has taken the place of the poll.
+// forget removes a poll from byKey, unless a repeat has already replaced it there.
 func (k *keyedPolls) forget(p *keyedPoll) {
 	if k.byKey[p.key] == p {
 		delete(k.byKey, p.key)

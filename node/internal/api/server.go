@@ -9,9 +9,9 @@
 //
 // With a certificate, one port serves both TLS and plain HTTP; see docs/production/access.md.
 //
-// If the node has tokens, it also serves the HTTP API under /v1/; see docs/reference/http.md. To add a
-// call, add a route (see service.go). Its checks, its OpenAPI description and the tests of its
-// failures are derived from the route.
+// If the node has tokens or runs with --http-open, it also serves the HTTP API under /v1/; see
+// docs/reference/http.md. To add a call, add a route (see service.go). Its checks, its OpenAPI description and the
+// tests of its failures are derived from the route.
 package api
 
 import (
@@ -42,7 +42,7 @@ type Source struct {
 	TLS     *tls.Config // nil: only plain HTTP
 	Log     *log.Logger // for failed handshakes and panics; nil means the standard logger
 
-	// The other fields are for the node, and may change with any release. Without a Guard the API is off.
+	// Without a Guard, which checks the callers, the API and the dashboard are off.
 	Guard      *access.Guard
 	BasePath   string // prefix of the API and the dashboard, without a final slash
 	Dashboard  func(web.Source) http.Handler
@@ -52,7 +52,8 @@ type Source struct {
 	Outage     func() error // if not nil, an error means that Redis is down and writes should fail at once
 	Workers    pull.Service // serves pull workers; nil if there is no node
 	APIMetrics *Metrics
-	Failed     func(route, requestID string, err error) // receives the cause of each 5xx answer
+	// logs the cause of a 5xx answer, unless the node drains or the request broke off
+	Failed func(route, requestID string, err error)
 }
 
 // Server serves HTTP on one address.

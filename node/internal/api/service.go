@@ -20,21 +20,22 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// Every request to the API needs the same checks: who is calling, whether the token is within its rate, whether it
-// has the role and the queue, and whether the parameters are valid. A check that one handler forgot would be a
-// security hole. So each route only declares what it needs, and call.run makes these checks before the handler is
-// called. The other files of the package define the routes, by topic.
+// Nearly all requests to the API need the same checks: who is calling, whether the token is within its rate,
+// whether it has the role and the queue, and whether the parameters are valid. A check that one handler forgot
+// would be a security hole. So each route only declares what it needs, and call.run makes these checks before the
+// handler is called. A handler must still check a queue that is not in the path, with call.mayUse. The other files
+// of the package define the routes, by topic.
 
 // route declares one call of the API. The router, the checks of a request, the OpenAPI document and /docs are all
 // derived from it.
 type route struct {
-	pattern          string // of http.ServeMux
+	pattern          string // the method and the path, as a pattern of http.ServeMux
 	id, summary, doc string
 	roles            []access.Role   // the caller needs one of them; with neither roles nor orAll, no token is needed
 	orAll            [][]access.Role // alternatively, the caller has all roles of one of these sets
 	params           []param         // in addition to the wildcards that pathParams describes
 	body             any             // a value of the request body's type; nil if there is no body
-	example          string          // of a body
+	example          string          // an example of the request body
 	emptyBody        string          // what an empty body stands for, if the route allows one; default {}
 	maxBody          int64           // bytes; default input.MaxLine
 	finishesLeases   bool            // an expired token may still call it, for the leases that it already holds

@@ -8,9 +8,9 @@ import (
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
 )
 
-// Pull workers that start after a crash share one streak of failures, because they may be the crashed program under
-// a new name. They are called newcomers (see newcomers.go). To recognize a newcomer, a node must know when the
-// worker started.
+// Pull workers that start after a crash share one streak (one count of failures since the last completed job),
+// because they may be the crashed program under a new name. They are called newcomers (see newcomers.go). To
+// recognize a newcomer, a node must know when the worker started, which this file calls the worker's age.
 //
 // The worker's first call to this node does not tell that: this node may have restarted, or the worker may have
 // come over from another node. So the nodes store the time of each worker's first poll in Redis, and a worker joins

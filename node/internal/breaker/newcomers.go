@@ -8,9 +8,9 @@ import (
 
 // A program that crashes may come back under a new name each time, for example because its process id is part of
 // the name. No single name would then collect enough failures to open a breaker. So the takers (nodes and pull
-// workers) that start after a crash share one streak of failures, blame.Newcomers. While that streak is long enough
-// to be doubtful, it decides for its members in place of their own streaks. It ends when one of them completes a
-// job.
+// workers) that start after a crash share one streak, or count of failures: blame.Newcomers. From 10 points on,
+// which are two crashes, their breakers go by that streak in place of their own streaks. It ends when one of them
+// completes a job.
 //
 // The sweeper adds the crashes of nodes to that streak, and this file adds the crashes of pull workers. All
 // functions here require that the caller holds mu.

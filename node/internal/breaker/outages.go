@@ -12,21 +12,27 @@ import (
 	"github.com/kelpiehq/kelpie/node/internal/putoff"
 )
 
-// This file applies blame.Trial, which lets retries wait while every attempt of their kind fails. It also counts
-// the retries that this node has put off, for the rule and for operators.
+// If a database that all handlers need is down, every attempt fails on every node, and jobs would use up their
+// attempts within minutes. This file calls that an outage. During an outage the node puts retries off: it hands
+// them back with a delay, which spends no attempt, until a job of the kind completes again.
+//
+// blame.Trial decides which retries wait and for how long. The code here applies that decision, and counts the
+// retries that wait. The rule needs the count to space the retries out, and operators see it as a problem.
 
 // outage describes the retries of one kind and queue that this node has put off, also for its pull workers.
 type outage struct {
 	putoff.Count
-	elsewhere int // the retries that other nodes have reported
+	elsewhere int // how many retries of this kind and queue the other nodes have put off
 
-	error       string       // the last one
-	lastFailure blame.Millis // the latest first failure among the jobs; a job that starts later can prove the end
-	endsBy      blame.Millis // when none of the jobs may wait any more
+	error string // the text of the last error
+	// the latest first failure among the jobs; completing an attempt that starts later ends the outage
+	lastFailure blame.Millis
+	endsBy      blame.Millis // the time from which none of the jobs may be put off any more
 }
 
-// putOff reports that a retry waits for the end of an outage, and then marks its claim for jobrun.Unstarted. b
-// decides for the taker, whose newest completed attempt started at goodStart. The caller holds mu.
+// putOff reports whether a retry must wait for the end of an outage. If so, it sets the delay in the claim, with
+// which jobrun.Unstarted hands the job back. b is the breaker that decides for the taker, and goodStart is when the
+// taker's newest completed attempt started. The caller holds mu.
 func (s *Set) putOff(c *jobrun.Claim, b *breaker, goodStart blame.Millis, roundTrip time.Duration) bool {
 	now, key, job := s.now(), putoff.Key{Queue: c.Queue, Kind: b.kind}, jobrun.RetryOf(c)
 	o := s.outages[key]
@@ -36,7 +42,8 @@ func (s *Set) putOff(c *jobrun.Claim, b *breaker, goodStart blame.Millis, roundT
 	backlog := blame.Backlog{Own: o.Jobs(now), Kinds: len(s.outages), RoundTrip: roundTrip.Milliseconds()}
 	backlog.All = backlog.Own + o.elsewhere
 	errors := b.verdicts[c.Queue].errors
-	errors.NewestStart = max(errors.NewestStart, goodStart) // Redis learns of it up to 10 s later
+	// Redis learns of the taker's own completions up to 10 s late
+	errors.NewestStart = max(errors.NewestStart, goodStart)
 	delay := b.trial.Wait(now, errors, &b.streak, job, backlog, rand.Float64())
 	if delay == 0 {
 		return false

@@ -3,8 +3,8 @@
 // A precaution is a request that a node sends only in case something has failed. For example, a wake token may be
 // lost, the sweeper may be late, or the node that waits for the next due job may have died. If each node sent these
 // requests for each queue, their cost would grow with the number of nodes times the number of queues. So the nodes
-// take turns, and together ask as often as three nodes would. For example, if a single node checks once a second,
-// each of 12 nodes checks every 4 s.
+// take turns, and up to 30 nodes together ask as often as three nodes would. For example, if a single node checks
+// once a second, each of 12 nodes checks every 4 s.
 //
 // The nodes need not agree on their turns. Each node finds its rank in the list of nodes, and computes its turns
 // from its own clock. If their lists or clocks differ, the turns are only spread less evenly.

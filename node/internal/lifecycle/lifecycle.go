@@ -1,6 +1,8 @@
-// Package lifecycle lets a node run once, and lets any goroutine stop it and wait for its end.
+// Package lifecycle coordinates the start and the stop of a node. A program may call Run, Start, Stop and Wait from
+// different goroutines and in any order. The node must still run at most once, and each caller that waits must get
+// the same result.
 //
-// The goroutine of the run calls [Life.Begin], works until that context ends, and calls [Life.End].
+// The goroutine that runs the node calls [Life.Begin], works until the returned context ends, and calls [Life.End].
 // Other goroutines call [Life.Stop] and [Life.Abort], and wait for [Life.Ended].
 package lifecycle
 
@@ -11,7 +13,7 @@ import (
 	"time"
 )
 
-// Life is the one run of a node.
+// Life tracks the single run of a node, from its beginning to its result.
 type Life struct {
 	mu     sync.Mutex
 	cancel context.CancelFunc // begins the drain; nil until the first Begin or Stop
@@ -89,7 +91,7 @@ func (l *Life) End(result error) {
 func (l *Life) Ended() <-chan struct{} { return l.ended }
 
 const (
-	longestSilence = 500 * time.Millisecond // of Redis, after the deadline of a stop
+	longestSilence = 500 * time.Millisecond // how long Redis may be silent once the deadline of a stop has passed
 	probeEvery     = 50 * time.Millisecond
 )
 

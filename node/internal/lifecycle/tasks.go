@@ -2,15 +2,16 @@ package lifecycle
 
 import "sync"
 
-// Tasks holds work that runs beside a node, such as its relays. A task may be added before or after
-// the start. The zero value has none, and is safe for concurrent use.
+// Tasks holds background work that runs beside a node, such as the relays that move jobs from an outbox table to
+// Redis. A program may add a task before the node starts or while it runs, and Tasks starts the task in both cases.
+// The zero value has no tasks, and is safe for concurrent use.
 type Tasks[T any] struct {
 	mu    sync.Mutex
 	all   []T
 	start func(T) // nil while tasks do not run
 }
 
-// Add starts the task at once if the others run.
+// Add adds a task, and starts it at once if the other tasks are running.
 func (s *Tasks[T]) Add(task T) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -20,7 +21,7 @@ func (s *Tasks[T]) Add(task T) {
 	}
 }
 
-// All returns a slice that the caller must not change. Add does not change it either.
+// All returns the tasks. The caller must not change the slice, and a later Add does not change it either.
 func (s *Tasks[T]) All() []T {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -13,7 +13,12 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// searchSteps is the most steps of a search for one queue and scrape: 5,000 groups.
+// A job is stuck if it has not advanced for 15 minutes although nobody asked it to wait. So that Prometheus can
+// alert on that, each scrape reports the age of the oldest stuck job in each of the node's queues. Package stuck
+// searches a queue in short steps. A queue with many groups can need more steps than one scrape allows, so the
+// collector keeps each search and continues it at the next scrape.
+
+// searchSteps is the most steps that one scrape makes in one queue. They cover 5,000 groups.
 const searchSteps = 20
 
 // searchesAtOnce is how many queues share a round trip.
@@ -24,7 +29,7 @@ var stuckAge = desc("queue_stuck_seconds", "How long the oldest stuck job has no
 // stuckGauge keeps the searches for stuck jobs from one scrape to the next.
 type stuckGauge struct {
 	mu       sync.Mutex
-	searches map[string]*queueSearch // of the queues with open jobs
+	searches map[string]*queueSearch // by the name of the queue; only for queues with unfinished jobs
 }
 
 // queueSearch is the search of one queue.
@@ -34,8 +39,9 @@ type queueSearch struct {
 	readAt time.Time // the end of its last step; zero before the first step, and after Redis has failed
 }
 
-// collect leaves out a queue that Redis fails to read. If the scrape only runs out of time, a queue keeps the
-// value of its last step, and the next scrape begins with that queue.
+// collect continues the searches and sends the gauge of each queue. It leaves out a queue that Redis fails to read.
+// If the scrape only runs out of time, a queue keeps the value of its last step, and the next scrape begins with
+// the queues that have waited longest for a step.
 func (g *stuckGauge) collect(ctx context.Context, s sample, redis *conns.Set, queues []queue.QueueInfo) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -99,7 +105,8 @@ func stepAll(ctx context.Context, st *store.Store, served stuck.Served, all []*q
 	return open
 }
 
-// isOutOfTime asks the clock and not ctx.Err, because a read can time out just before ctx ends.
+// isOutOfTime reports whether the deadline of ctx has passed. It asks the clock and not ctx.Err, because a read can
+// time out just before ctx ends.
 func isOutOfTime(ctx context.Context) bool {
 	deadline, hasDeadline := ctx.Deadline()
 	return hasDeadline && !time.Now().Before(deadline)

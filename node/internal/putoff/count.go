@@ -1,11 +1,13 @@
-// Package putoff counts the jobs that a node has handed back with a delay, and that are not due again yet. Redis
-// has no count of them, because to Redis they are ordinary delayed jobs.
+// Package putoff counts the jobs that a node has "put off": it has handed them back with a delay, and they are not
+// due again yet. A node does that with retries while every attempt of their kind fails, and with jobs whose payload
+// it cannot decode. Operators should see how many jobs wait for these reasons, but Redis has no count of them,
+// because to Redis they are ordinary delayed jobs.
 package putoff
 
 import "github.com/kelpiehq/kelpie/internal/rules/blame"
 
-// shownFor is how long a Count stays in the node's description after its last job is due. Otherwise a problem would
-// come and go, since a job is not counted between its due time and its next claim.
+// shownFor is how long the node keeps reporting a Count to operators after its last job is due. A job is not
+// counted between its due time and its next claim, so without this time the reported problem would come and go.
 const shownFor blame.Millis = 15_000
 
 // Key names the jobs of one Count.
@@ -13,9 +15,10 @@ type Key struct{ Queue, Kind string }
 
 // Count counts jobs until their due times. The zero value is ready to use. It is not safe for concurrent use.
 type Count struct {
-	jobs    int
-	byTick  map[int64]int // the jobs by the last tick in which they are not due; a tick lasts blame.DueEvery
-	tick    int64         // earlier ticks have passed
+	jobs int
+	// the number of jobs by the last tick in which they are not due; a tick is 100 ms (blame.DueEvery)
+	byTick  map[int64]int
+	tick    int64 // the oldest tick that has not passed yet
 	lastDue blame.Millis
 }
 
@@ -38,5 +41,5 @@ func (c *Count) Jobs(now blame.Millis) int {
 	return c.jobs
 }
 
-// IsCurrent reports that operators should still hear of the jobs.
+// IsCurrent reports whether the node should still report the jobs to operators.
 func (c *Count) IsCurrent(now blame.Millis) bool { return now < c.lastDue+shownFor }

@@ -14,17 +14,22 @@ import (
 	"github.com/kelpiehq/kelpie/node/internal/handlers"
 )
 
-// This file checks the stored jobs. Only one node of a release does so, and its description has the result. If that
-// node goes, another node of the release takes over in its next round.
+// After a deploy, Redis may hold jobs that the new release of the user's program cannot decode or has no handler
+// for. If such a job is due next week, nobody would notice until then. So a node checks a sample of the stored jobs
+// after its start, without running them, and lists what it finds in the description that it publishes in Redis.
+//
+// A node skips the check if another live node of its release has made it. If that node goes away, another node
+// takes over within about a minute.
 
 const (
-	checkEvery = 15 * time.Second // while the check is repeated
+	// the time between two checks during a rollout, or while the last check has found jobs
+	checkEvery = 15 * time.Second
 
 	// rolloutTakes is how long the check is repeated after a deploy, because the former release still enqueues jobs.
 	rolloutTakes = 10 * time.Minute
 )
 
-// checkIfDue returns the time until the next round.
+// checkIfDue checks the stored jobs if this node has to, and returns the time until it must be called again.
 func (r *rounds) checkIfDue(ctx context.Context, own releasestore.Release, readers map[string]Reader) (time.Duration, error) {
 	r.mu.Lock()
 	hasChecked, former, hadFindings := r.hasChecked, r.former, len(r.stored) > 0
@@ -53,7 +58,7 @@ func (r *rounds) checkIfDue(ctx context.Context, own releasestore.Release, reade
 	return markEvery, nil
 }
 
-// check is one look at the stored jobs.
+// check holds what one check of the stored jobs needs to know.
 type check struct {
 	*Keeper
 	own     releasestore.Release
@@ -77,7 +82,9 @@ func (c *check) run(ctx context.Context) (all []nodestore.UnreadableJobsInfo, _ 
 	return all, nil
 }
 
-// ofQueue returns one finding for each kind. Its example is a job that stops a rollout, if there is one.
+// ofQueue checks a sample of one queue, and returns one finding for each kind with unfinished jobs that the release
+// cannot run. A finding names one job as an example. It prefers a job that the former release could run (IsNew),
+// because such a job stops a rollout.
 func (c *check) ofQueue(ctx context.Context, name string) ([]nodestore.UnreadableJobsInfo, error) {
 	byJob := map[string]nodestore.UnreadableJobsInfo{}
 	isWhole, err := c.store.Sample(ctx, name, func(id string, body []byte) {
@@ -122,7 +129,7 @@ func (c *check) ofJob(job *jobrun.Claim) (_ nodestore.UnreadableJobsInfo, isFoun
 	return finding, true
 }
 
-// read survives a panic in a user's UnmarshalJSON.
+// read decodes the payload of a job. It turns a panic in a user's UnmarshalJSON into an error.
 func read(r Reader, job *jobrun.Claim) (err error) {
 	defer func() {
 		if v := recover(); v != nil {
@@ -132,8 +139,9 @@ func read(r Reader, job *jobrun.Claim) (err error) {
 	return r.Read(job)
 }
 
-// losesHandler is for a job that this release does not serve. It reports that the former release has served the job,
-// and that nobody else will once the rollout has replaced that release everywhere.
+// losesHandler reports whether the rollout leaves a job without a handler. The caller knows that this release does
+// not serve the job. The result is true if the former release has served it, and no pull worker or node of a third
+// release does.
 func (c *check) losesHandler(job *jobrun.Claim) bool {
 	stays := func(n nodestore.NodeInfo) bool {
 		pulled := n.Pulled[job.Queue]

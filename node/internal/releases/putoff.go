@@ -18,30 +18,34 @@ import (
 	"github.com/kelpiehq/kelpie/node/internal/putoff"
 )
 
-// This file decides whether an unreadable job waits. Such a job goes back with a delay, and whichever worker claims
-// it next tries to read it. So it reaches a release that can read it by chance, within a few tries.
+// A job is unreadable if its handler cannot decode its payload. Normally such a job is dead at once. But during a
+// deploy, another release of the program may be able to read it. So while another release may come, the node puts
+// the job off: it hands the job back with a delay. Whichever worker claims the job next tries again, so the job
+// usually reaches the right release within a few tries.
 
 const (
 	// The delay is about an eighth of the time that the job has waited, within these bounds.
 	shortestStep, longestStep blame.Millis = 1000, 20_000
 	stepsPerWait                           = 8
 
-	// registersWithin is how long a job from an unknown Go type waits for that type's release to appear. A program may
-	// enqueue before its node has reached Redis.
+	// registersWithin is how long a job waits for an unknown release to appear, if its payload was encoded from
+	// another Go type than this node's handler takes. The wait is needed because a new release may enqueue before
+	// its node has registered in Redis.
 	registersWithin = 30 * time.Second
 
-	maxCounted = 1000 // kinds; pull workers choose theirs
+	maxCounted = 1000 // the most pairs of queue and kind in Keeper.putOff, because pull workers can name any kinds
 )
 
 // putOffJobs are the unreadable jobs of one kind and queue that this node has put off.
 type putOffJobs struct {
 	putoff.Count
-	job, error string // of the last one
-	isNew      bool
+	job, error string // the ID and the error of the last such job
+	isNew      bool   // the node's former release could have read one of the jobs
 }
 
-// PutOff is for a job whose Go handler has returned an error for which jobrun.IsUnreadable holds. It returns the error
-// with which the job waits, or the same error if the job is dead.
+// PutOff decides about a job whose Go handler could not decode the payload, with cause as the error. If the job
+// should wait for another release, PutOff returns an error that puts it off. Otherwise it returns cause, which
+// makes the job dead.
 func (k *Keeper) PutOff(ctx context.Context, c *jobrun.Claim, cause error) error {
 	if k.env.Program == nil {
 		return cause
@@ -61,7 +65,7 @@ func (k *Keeper) PutOffPulled(ctx context.Context, c *jobrun.Claim, cause error)
 	return k.decide(c, cause, mayCome, err)
 }
 
-// hasOtherRelease reports whether another program serves the kind of a job, or has lately done so.
+// hasOtherRelease reports whether another program serves the kind of a job, has lately done so, or may be about to.
 func (k *Keeper) hasOtherRelease(ctx context.Context, c *jobrun.Claim) (bool, error) {
 	k.mu.Lock()
 	reader, hasReader := k.readers[c.Kind]
@@ -88,8 +92,9 @@ func runs(n nodestore.NodeInfo, name, kind string) bool {
 	return n.Workers > 0 && n.Queues[name] > 0 && slices.Contains(n.Kinds, kind)
 }
 
-// decide puts a job off if a worker that can read it may come. If Redis could not tell (err), the job waits too,
-// because a wrong guess then costs only time.
+// decide puts a job off if a worker that can read it may come, and the job has not yet waited as long as it may. If
+// Redis could not tell whether such a worker may come (err), the job waits too, because a wrong guess then costs
+// only time.
 func (k *Keeper) decide(c *jobrun.Claim, cause error, mayCome bool, err error) error {
 	now, wait, line := c.Now().UnixMilli(), jobrun.UnreadableWaitOf(c), handlers.ErrorLine(cause)
 	if err != nil {

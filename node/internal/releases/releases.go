@@ -9,7 +9,7 @@
 //   - The node's description lists both sorts of jobs, for "kelpie top". It also says whether the node's former
 //     release could read them, which stops a rollout.
 //
-// A release is identified by a checksum of its executable, so the user has to declare nothing.
+// Releases are told apart by a checksum of the executable, so the user has to declare nothing.
 package releases
 
 import (
@@ -37,8 +37,9 @@ import (
 )
 
 const (
+	// the time between two rounds, each of which records in Redis that the node runs its release
 	markEvery    = time.Minute
-	retryAfter   = 2 * time.Second // a round that has failed
+	retryAfter   = 2 * time.Second // the pause after a round that has failed
 	roundTimeout = time.Minute
 	maxReported  = 20
 )
@@ -51,7 +52,7 @@ type Reader struct {
 
 // Env is what a Keeper needs of its node.
 type Env struct {
-	Node   string // its name
+	Node   string // the name of the node
 	Queues []string
 	Redis  *conns.Set
 	Log    zerolog.Logger
@@ -60,7 +61,7 @@ type Env struct {
 	// command kelpie, whose payloads stay readable from one release to the next.
 	Program func() string
 
-	IsForTests bool // the node serves a test kit, so no job waits
+	IsForTests bool // the node serves a test kit, so no job of a pull worker waits for a deploy
 }
 
 // Keeper does the work of the package for one node. It is safe for concurrent use.
@@ -70,15 +71,15 @@ type Keeper struct {
 	recent atomic.Pointer[recentReleases]
 
 	mu         sync.Mutex
-	readers    map[string]Reader // by kind; it is replaced and never changed
-	id         string            // of the node's release; "" before the first round
+	readers    map[string]Reader // by kind; AddReader replaces the map and never changes it
+	id         string            // the ID of the node's release; "" before the first round
 	former     *former
 	hasChecked bool
 	stored     []nodestore.UnreadableJobsInfo // what the last check has found
 	putOff     map[putoff.Key]*putOffJobs
 }
 
-// former is the release that the node's release has replaced, unless that was a rollback.
+// former is the release that the node ran before its present release. A node that was rolled back has none.
 type former struct {
 	releasestore.Release
 	id string
@@ -87,10 +88,10 @@ type former struct {
 // New returns a keeper without kinds. It needs Connect before the node's first job.
 func New() *Keeper { return &Keeper{putOff: map[putoff.Key]*putOffJobs{}} }
 
-// Connect does no I/O.
+// Connect gives the keeper access to its node and to Redis. It does no I/O.
 func (k *Keeper) Connect(env Env) { k.env, k.store = env, releasestore.Of(env.Redis.Data) }
 
-// AddReader notes the handler of a kind.
+// AddReader records how the handler of a kind decodes its payloads.
 func (k *Keeper) AddReader(kind string, r Reader) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -133,7 +134,8 @@ func (k *Keeper) run(ctx context.Context) {
 	}
 }
 
-// rounds is the state of run.
+// rounds holds the state of the loop in Keeper.run. Each round records the release, and checks the stored jobs if
+// that is due.
 type rounds struct {
 	*Keeper
 	began    time.Time
@@ -192,7 +194,7 @@ func (r *rounds) begin(ctx context.Context, own releasestore.Release) (err error
 	return r.store.Trim(ctx)
 }
 
-// recentReleases is a copy of what Redis has.
+// recentReleases caches the releases that Redis lists as recently running.
 type recentReleases struct {
 	byID   map[string]releasestore.Release
 	readAt time.Time
@@ -223,7 +225,8 @@ func (k *Keeper) Describe(n *nodestore.NodeInfo) {
 	n.Release, n.HasCheckedJobs, n.Unreadable = k.id, k.hasChecked, all[:min(len(all), maxReported)]
 }
 
-// isNew reports that the node's former release could read a job which the node's handler cannot. The caller holds mu.
+// isNew reports whether the node's former release could read a job which the node's handler cannot, so that the
+// deploy has caused the problem. The caller holds mu.
 func (k *Keeper) isNew(c *jobrun.Claim) bool {
 	reader, hasReader := k.readers[c.Kind]
 	if k.former == nil || !k.former.Serves(c.Queue, c.Kind) || !hasReader {

@@ -27,8 +27,9 @@
 //	unserved.go     ends the delay of jobs that had no handler
 //	failover.go     logs a new master of Redis
 //
-// It also runs the sweeper, the breakers, and the loop of package metrics that stores the history. drain.go ends
-// all these loops, and handback.go returns the jobs that are left.
+// It also runs the sweeper, the breakers, and the loop of package metrics that stores the history. When the node
+// stops, drain.go lets the handlers finish, handback.go returns the jobs that are left, and session.go ends the
+// loops.
 //
 // # How a job runs
 //

@@ -14,9 +14,10 @@ import (
 )
 
 // In the last part of a stop, the node returns its unfinished jobs to their queues, so that other nodes can start
-// them at once. Each fetcher sends its remaining results, and then a last request, the goodbye. Redis may be slow
-// or down at that moment, and the node must still exit. So it waits for up to 10 s while Redis responds, and for
-// only 2 s while it does not. It then reports which jobs it could not return.
+// them at once. Each fetcher (the loop of one queue) sends its remaining results, and then a last request, the
+// goodbye. Redis may be slow or down at that moment, and the node must still exit. So it waits for up to 10 s while
+// Redis responds, and for only 2 s while it does not. If replies wait for a replica, it also allows a silent Redis
+// the 10 s, because a failover may be under way. It then reports which jobs it could not return.
 
 const (
 	handBackBound = 10 * time.Second       // for returning all jobs while Redis responds

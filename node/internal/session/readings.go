@@ -76,7 +76,7 @@ func (s *Session) overrunning() (n int) {
 	return n
 }
 
-// oldest is how long the oldest handler has run.
+// oldest returns how long the oldest attempt has run, in a handler or in a pull worker.
 func (s *Session) oldest(now time.Time) (age time.Duration) {
 	if a := s.oldestAttempt(); a != nil {
 		return now.Sub(a.began)

@@ -40,8 +40,8 @@ func (s *Session) requestReconcile() {
 }
 
 // reconcileLoop schedules the routine comparisons. Every 10 s, it has each busy queue check that its running jobs
-// are still claimed, and has one idle queue compare all claims. Once a minute, the busy queues compare all claims
-// too, and Env.Restore writes again what Redis may have lost.
+// are still claimed. It also picks one queue in rotation, which compares all claims if it is idle. Once a minute,
+// the busy queues compare all claims too, and Env.Restore writes again what Redis may have lost.
 func (s *Session) reconcileLoop(ctx context.Context, w *loopWatchdog) {
 	for turn := 1; s.waitAndRestore(ctx, w, checkEvery); turn++ {
 		minute := turn%int(reconcileEvery/checkEvery) == 0

@@ -190,7 +190,7 @@ func (s *Session) lockHolder() string {
 	return ""
 }
 
-// active counts the handlers that run.
+// active counts the running attempts, including the jobs that are leased to pull workers.
 func (s *Session) active() (n int) {
 	for _, f := range s.allFetchers() {
 		n += f.jobs.attempts.len()

@@ -2,6 +2,11 @@ package slots
 
 import "time"
 
+// A node can have more workers than its machine has resources for. For example, a job that runs a program cannot
+// start while the process has no file descriptor left. Such a job returns to its queue, and the node would claim
+// and return it again at once. So the pool throttles itself: for 5 s it has only as many slots as there are jobs
+// that did start.
+
 const (
 	// throttleFor is how long a pool stays throttled. The node then tries all its workers again, so a lasting
 	// shortage makes it return at most one job for each worker in this time.
@@ -15,7 +20,7 @@ const (
 type throttle struct {
 	isOn  bool
 	slots int
-	began time.Time // of the latest throttle
+	began time.Time // when the latest throttle began
 }
 
 // Throttle notes that a job could not start beside the jobs that are running. Call it before that job releases

@@ -2,10 +2,10 @@ package slots
 
 import "time"
 
-// A node has 10 workers and 10 busy queues whose handlers take 20 µs. If each queue had its share of one worker, each
-// job would need a call to Redis of its own, and the node would spend its time on calls. So such queues pool their
-// shares, and take turns at the pool: one queue runs batches of 9 jobs for 2 ms, and then the next queue does. Over
-// time each queue gets as many jobs as its weight says.
+// Suppose that a node has 10 workers and 10 busy queues whose handlers take 20 µs. If each queue had its share of
+// one worker, each job would need a call to Redis of its own, and the node would spend its time on calls. So such
+// queues combine their shares, and take turns at using them: one queue, the holder of the turn, runs batches of 9
+// jobs for 2 ms, and then the next queue does. Over time each queue gets as many jobs as its weight says.
 //
 // The tenth worker stays free for the other queues, because the next batch may turn out to be long. A queue whose
 // batch has not ended after StuckTurn loses its turn, and goes back to its share. Queues that do not take turns, such
@@ -19,15 +19,15 @@ const (
 	StuckTurn = 20 * time.Millisecond
 
 	// Turns pay only if they make the batches much larger, and if the free worker is a small loss.
-	fewestInTurns = 3  // queues
-	smallestTurn  = 4  // slots
-	largeShare    = 50 // slots; with so many, a call costs each job little anyway
+	fewestInTurns = 3  // the fewest queues that must take part
+	smallestTurn  = 4  // the fewest slots that the holder must get
+	largeShare    = 50 // the slots per queue from which turns are needless, because a call then costs each job little
 )
 
 // turns is the state of the queues that take turns at whole batches.
 type turns struct {
-	queues int    // for which Queue.takesTurns is set
-	holder *Queue // whose turn it is; nil while no turns apply
+	queues int    // the number of queues with Queue.takesTurns
+	holder *Queue // the queue whose turn it is; nil while no turns apply
 	ends   time.Time
 	stuck  *time.Timer
 }

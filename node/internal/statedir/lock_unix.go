@@ -9,7 +9,10 @@ import (
 	"syscall"
 )
 
-// lock does not wait. It returns ErrInUse if another process has the lock.
+// On Unix the state directory is locked with flock. The system releases such a lock when its process ends, however
+// it ends. So a process that gets the lock knows that the previous holder is gone.
+
+// lock takes the lock on f without waiting. It returns ErrInUse if another process has the lock.
 func lock(f *os.File) error {
 	err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 	if errors.Is(err, syscall.EWOULDBLOCK) {
