@@ -15,9 +15,9 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/sender"
 )
 
-// Every program that uses Kelpie begins by creating a Client. This file contains its options, New and Close, and
-// the other files of the package add its methods. A Client mostly validates arguments and converts types. The
-// packages below internal/store, whose clients New creates, send the commands to Redis.
+// A program that enqueues or manages jobs begins by creating a Client. This file contains its options, New and
+// Close, and the other files of the package add its methods. A Client mostly validates arguments and converts
+// types. The packages below internal/store, whose clients New creates, send the commands to Redis.
 
 // Options configures a Client. The zero value suits production. The options of a single job are in [JobOptions].
 type Options struct {

@@ -71,8 +71,8 @@
 //	info, err := c.Queue(ctx, "mail")              // how many jobs in each state
 //	groups, err := c.DeadGroups(ctx, queue.Filter{}) // dead jobs, counted by cause
 //
-// Record.Errors lists the last errors of a job, newest first, so it shows why a dead job has failed. A
-// completed job is deleted at once, unless JobOptions.Retention keeps it.
+// Record.Errors lists the last errors of a job, newest first, so it shows why a dead job has failed. By default a
+// completed job is deleted at once. Set JobOptions.Retention to keep it.
 //
 // # Retry and manage
 //

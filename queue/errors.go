@@ -13,13 +13,15 @@ import (
 // The errors that calls of this package return. Test for them with errors.Is, because they are wrapped in a
 // message that names the job, the queue or the field.
 var (
-	// ErrBadInput means that an argument or an option is invalid. Nothing was sent to Redis.
+	// ErrBadInput means that an argument or an option is invalid. Nothing was changed in Redis.
 	ErrBadInput = jobdata.ErrBadInput
 
-	// ErrTooLarge means that the payload is larger than Options.MaxPayload. Nothing was sent to Redis.
+	// ErrTooLarge means that a payload is larger than Options.MaxPayload, or that a result, a saved value, a signal
+	// or the jobs that a handler adds to its flow exceed their limit. The data was not stored.
 	ErrTooLarge = jobdata.ErrTooLarge
 
-	// ErrExists means that the queue already has a job with this JobOptions.ID. Nothing was stored.
+	// ErrExists means that the queue already has a job with this JobOptions.ID. [Client.Signal] returns it if the
+	// job can no longer take the signal. Nothing was stored.
 	ErrExists = jobdata.ErrExists
 
 	// ErrDuplicate means that another job owns the key in JobOptions.Unique. Nothing was changed.
@@ -49,13 +51,13 @@ var (
 	// ErrDead is returned by [Await] if the job has failed for good.
 	ErrDead = jobdata.ErrDead
 
-	// ErrNoQueue means that no queue with this name was ever used.
+	// ErrNoQueue means that the queue does not exist: it was never used, or was removed.
 	ErrNoQueue = jobdata.ErrNoQueue
 
 	// ErrWrongState means that the operation is not possible in the job's current state. Nothing was changed.
 	ErrWrongState = jobdata.ErrWrongState
 
-	// ErrClosed means that [Client.Close] was called. Nothing was sent to Redis.
+	// ErrClosed means that [Client.Close] was called, or that the go-redis client was closed.
 	ErrClosed = jobdata.ErrClosed
 
 	// ErrUnreachable means that Redis cannot be reached. Nothing was sent, unless [IsUnknown] reports true for

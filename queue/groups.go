@@ -46,9 +46,9 @@ type (
 	//	Weight *int  // the group's share of the workers, relative to other groups: 1 to 1000, default 1
 	GroupLimit = jobdata.GroupLimit
 
-	// GroupInfo describes a group at one moment. A new job is "unsorted" until a node puts it into the lane of
-	// its group, which is the part of the queue that stores the group's waiting jobs. Limit and Rate are the
-	// group's own settings, or else the queue's defaults for groups.
+	// GroupInfo describes a group at one moment. A new job counts here only after a node has sorted it into the
+	// lane of its group, which is the part of the queue that stores the group's waiting jobs. Limit and Rate are
+	// the group's own settings, or else the queue's defaults for groups.
 	//
 	// It has:
 	//

@@ -82,9 +82,9 @@ type JobOptions struct {
 	// ErrTimeout. The default is the value in the worker's definition of the kind, or else 30 minutes.
 	Timeout time.Duration
 
-	// Retention is how long the job is kept after it was completed or cancelled, so that you can still look it
-	// up. If the job has an ID, it is kept for at least 10 minutes. The default is the retention of the queue. If
-	// neither is set, a completed job is deleted at once.
+	// Retention is how long the job is kept after it was completed or cancelled, so that you can still look it up.
+	// If the job has an ID, it is kept for at least 10 minutes. The default is the retention of the queue. If
+	// neither is set, a completed job is deleted at once, unless it has Await or has written output.
 	Retention time.Duration
 
 	// WaitReplicas is how many Redis replicas must have received the job before Enqueue returns. If fewer confirm

@@ -10,7 +10,7 @@ import (
 
 // A job often needs context that is not part of its input, such as the id of the web request that enqueued it. Such
 // values go into the job's metadata. A program can set them with each enqueue, or register a hook once, which then
-// adds them to every job.
+// adds them to the jobs that the client enqueues.
 
 // Meta is the metadata of a job: a few short key-value pairs of strings, such as a request id or a tenant.
 // Handlers and middleware can read it, and operators can search for it. The zero value contains no pairs. A

@@ -11,9 +11,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 )
 
-// This file works out from the history of a schedule whether it has failed, is late, or has missed ticks. A
-// tick is a time at which the schedule is due, and a run is the job of a tick. The functions here do no I/O:
-// each read of a schedule judges its history anew.
+// This file works out from the history of a schedule whether it has failed, is late, or has missed ticks. A tick is
+// a time at which the schedule is due, and a run is the job of a tick. The functions here do no I/O: each read of a
+// schedule judges its history anew. They fill in the public fields of ScheduleInfo, and its private field "watch"
+// (a schedulestore.Watch), from which Kelpie reports problems to operators.
 //
 // For example, a backup runs every day at 01:00 with an Expect of 6 hours:
 //
@@ -175,7 +176,7 @@ func (s *ScheduleInfo) judgeGaps(r schedulestore.ScheduleRecord, spans []schedul
 	if all.Ticks == 0 || s.Expect == ExpectOff {
 		return
 	}
-	// A user who has asked for ExpectAuto must not hear less than a user without Expect.
+	// ExpectAuto must report at least the gaps that a schedule without Expect would report.
 	needsNoLength := s.Expect == 0 || (s.Expect == ExpectAuto && slices.ContainsFunc(gaps, isOfLongOutage))
 	var each []ScheduleGap
 	for _, gap := range gaps {

@@ -24,12 +24,12 @@ import (
 // With 1,000 queues, each queue is therefore audited every 200 s.
 
 const (
-	auditEvery    = 10 * time.Second // per queue
-	unservedEvery = 30 * time.Second // between two searches for queues that no node serves
-	auditAgain    = time.Second      // until a queue is audited again after an error
+	auditEvery    = 10 * time.Second // the time between two audits of one queue
+	unservedEvery = 30 * time.Second // the time between two searches for queues that no node serves
+	auditAgain    = time.Second      // the time until a queue is audited again after an error
 	auditTurn     = time.Second      // shortest time between two rounds of audits
 	auditPace     = auditTurn / 5    // time per queue: a larger round is followed by a longer pause
-	auditsAtOnce  = 10               // queues
+	auditsAtOnce  = 10               // the most queues in one round of audits
 	trimsAtOnce   = 5                // queues trimmed in one call; Redis serves nobody else meanwhile
 	keysPerTrim   = 12_000           // an audit makes one trim per so many unique keys, so that all are checked in 10 minutes
 	trimBatch     = 100              // jobs that one Trim can delete from a list
@@ -37,7 +37,7 @@ const (
 
 // auditTasks is the work that the audit has planned for one queue.
 type auditTasks struct {
-	surveyed bool      // the sessions that hold its jobs were checked in this term
+	surveyed bool      // the sessions that hold its jobs were checked since this sweeper was elected
 	again    time.Time // when to check these sessions again; zero means with the next audit
 	audit    time.Time // when to survey, repair and trim it next
 	trim     bool      // there may be something to trim
@@ -48,14 +48,15 @@ type auditTasks struct {
 	moving   atomic.Bool // finishMoves is at work
 }
 
-// auditor is the state of audit in one term. Only its goroutine uses it.
+// auditor is the state of the audit in one term, which is the time from one election of this sweeper until it loses
+// the lock. Only the audit's goroutine changes it.
 type auditor struct {
 	*term
 	queues   []string
 	tasks    map[string]*auditTasks
-	unserved []string             // when to look for such queues next
-	served   time.Time            // sessions that hold jobs but are not registered, and since when
-	absent   map[string]time.Time // holders of jobs without a session, and since when
+	unserved []string             // the queues with waiting jobs that no node served at the last search
+	served   time.Time            // when to search for such queues next
+	absent   map[string]time.Time // the sessions that hold jobs but are not registered, and since when
 }
 
 // audit checks all queues in turn until ctx ends. Queues that are new to this

@@ -37,9 +37,9 @@ const (
 	surveyBatch = 20          // queues read in one round trip
 )
 
-// checkDeaths checks the silent sessions after each heartbeat, until ctx ends.
-// Each check has its own goroutine, since a witness can be slow and several
-// nodes may die together. checkDeaths waits for them before it returns.
+// checkDeaths checks the silent sessions after each heartbeat of this node, until ctx ends. Each check has its own
+// goroutine, since a witness can be slow and several nodes may die together. checkDeaths waits for them before it
+// returns.
 func (s *Sweeper) checkDeaths(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -86,8 +86,8 @@ func (s *Sweeper) silent(now time.Time) []string {
 }
 
 // isSilentInTotal reports whether the silences of a session add up to three leases. Each stall of Redis restarts
-// the measurement, so if Redis stalls often, a dead node would never be silent for a whole lease in one piece.
-// silent is the present silence, which must have lasted a second.
+// the measurement, so if Redis stalls often, a dead node would never be silent for a whole lease in one piece. The
+// argument "silent" is the present silence, which must have lasted a second.
 func (s *Sweeper) isSilentInTotal(session string, beat int64, silent time.Duration) bool {
 	return silent >= watchGap && silent+s.o.Watch.earlierSilence(session, beat) >= sweepstore.SilentLeases*s.o.Lease
 }
@@ -118,8 +118,8 @@ func (s *Sweeper) askWitness(ctx context.Context, session string) bool {
 	return s.o.Witness != nil && s.o.Witness.Testify(ctx, session)
 }
 
-// markDead marks a session dead in Redis, and hands it to the recovery. If the reply is lost, recover finds the
-// dead session within a second, when it reads the registry.
+// markDead marks a session dead in Redis, and hands it to the recovery. If the reply is lost, the recovery finds
+// the dead session within a second, when it reads the list of dead sessions from Redis.
 func (s *Sweeper) markDead(ctx context.Context, session string, beat int64, silent time.Duration, why string) {
 	result, err := s.store.MarkDead(ctx, session, beat)
 	s.record(ctx, "mark a session dead", err)

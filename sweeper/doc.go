@@ -44,8 +44,8 @@
 //   - fold adds the counters of each finished minute to the history.
 //   - runFlows advances the flows, once a flow has been started.
 //
-// An error never ends a loop. The error is logged, with a limit on the number of lines, and the step is retried
-// within a second (a fold within a minute).
+// An error never ends a loop. The error is logged, with a limit on the number of lines, and the step is retried.
+// Promotions and recoveries are retried within a second, and less urgent steps, such as a fold, at their next turn.
 //
 // Each term has an epoch, a number that rises with each election. Each queue keeps the highest epoch that it has
 // seen, and refuses a call with a lower one. After such a refusal, the sweeper makes a new epoch if it still owns

@@ -12,9 +12,10 @@ import (
 	"github.com/rs/zerolog"
 )
 
-// The sweeper never gives up after an error: it retries each step within a second, in each queue. During an outage
-// of Redis, logging every error would flood the log. So each step, such as "promote" or "trim", reports its result
-// here. This file decides which errors are logged, and remembers which steps are failing now, for Stats.Failing.
+// The sweeper never gives up after an error: it retries the step, usually within a second, in each queue. During an
+// outage of Redis, logging every error would flood the log. So the steps, such as "promote" or "trim", report their
+// results here. This file decides which errors are logged, and remembers which steps are failing now, for
+// Stats.Failing.
 
 // noQueue is the queue of a step that does not work on a single queue.
 const noQueue = ""
@@ -48,7 +49,7 @@ type failureTracker struct {
 // failure is the state of one step that has failed.
 type failure struct {
 	lastLog, lastError time.Time     // when it was last logged, and when it last failed
-	logPause           time.Duration // until the next log line
+	logPause           time.Duration // the pause until the next log line
 	notLogged          int           // errors since the last log line
 
 	queues map[string]queueError // the queues in which the step has failed and not succeeded since
@@ -63,7 +64,7 @@ type queueError struct {
 const (
 	firstLogPause = time.Second
 	maxLogPause   = 15 * time.Second
-	quietEnough   = 5 * time.Second  // an error after such a pause is logged at once
+	quietEnough   = 5 * time.Second  // an error after so long without errors is logged at once
 	staleAfter    = 10 * time.Second // a step whose last error is this old is taken to be no longer retried
 )
 

@@ -7,9 +7,9 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// A flow is a graph of steps, and the sweeper enqueues each step when the earlier steps have completed. Package
-// flows does that work. Many namespaces never use flows, and should not pay for them. So the sweeper starts that
-// work only once the field "flows" of the shared meta says that a flow was started.
+// A flow is a graph of steps, and the sweeper enqueues each step when the steps that it waits for have ended.
+// Package flows does that work. Many namespaces never use flows, and should not pay for them. So the sweeper starts
+// that work only once the field "flows" of the namespace's hash "meta" in Redis says that a flow was started.
 
 // lookForFlowsEvery is how often a sweeper that knows of no flows checks that there really are none. The check
 // matters only if a failover has lost the field that the first flow has set.

@@ -14,12 +14,12 @@ import (
 // writes that history. Once a minute it folds, which means that it adds the queues' counters for the finished
 // minute to their histories. No job depends on the history, so its errors are only logged.
 
-// foldAfter is how long after the start of a term, and of each minute, the sweeper folds. The delay lets recoveries
-// and schedules go first.
+// foldAfter is how long after its election, and after the start of each minute, the sweeper folds. The delay lets
+// recoveries and schedules go first.
 const foldAfter = 2 * time.Second
 
-// fold adds each finished minute to the histories until ctx ends. Alive does not watch this loop, because no job
-// depends on it. After an error, the next fold adds the missing minutes too.
+// fold adds each finished minute to the histories until ctx ends. Sweeper.Alive does not watch this loop, because
+// no job depends on it. After an error, the next fold adds the missing minutes too.
 func (t *term) fold(ctx context.Context) {
 	space := store.Of(t.s.o.Space)
 	for wait := foldAfter; pause(ctx, wait, nil); {

@@ -9,9 +9,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// Old output must not take the room of new jobs. Suppose that Redis uses 60 % of its memory, and that the
-// completed jobs of queue a expire tomorrow, and the jobs of queue b next week. The sweeper then deletes output
-// in queue a, and goes on with queue b only if that was not enough to get down to 50 %.
+// Jobs can write output, which stays in Redis while a completed job is kept. That old output must not take the room
+// of new jobs, so the audit deletes it when Redis uses over half of its memory. Suppose that Redis uses 60 %, and
+// that the completed jobs of queue a expire tomorrow, and the jobs of queue b next week. The sweeper then deletes
+// output in queue a, and goes on with queue b only if that was not enough to get down to 50 %.
 
 // outputTask is what the auditor knows of the output in one queue.
 type outputTask struct {
@@ -64,7 +65,7 @@ func (a *auditor) serverOf(q string) string { return a.s.store.MasterOf(q) }
 func (a *auditor) makeRoom(ctx context.Context, server string) (more bool) {
 	queues := slices.DeleteFunc(slices.Clone(a.queues), func(q string) bool { return a.serverOf(q) != server })
 	if slices.ContainsFunc(queues, func(q string) bool { return a.tasks[q].output.isDue }) {
-		return true // that queue still lists its output, which may expire first
+		return true // TrimOutput has not finished with that queue, whose output may expire first
 	}
 	candidates := slices.DeleteFunc(slices.Clone(queues), func(q string) bool { return a.tasks[q].output.first == 0 })
 	slices.SortFunc(candidates, func(p, q string) int { return cmp.Compare(a.tasks[p].output.first, a.tasks[q].output.first) })
@@ -81,7 +82,8 @@ func (a *auditor) makeRoom(ctx context.Context, server string) (more bool) {
 	return more
 }
 
-// callTrimOutput notes the answer in the task of the queue. After an error, the queue waits for its next audit.
+// callTrimOutput calls TrimOutput, and stores the answer in the queue's outputTask. After an error, the queue waits
+// for its next audit.
 func (a *auditor) callTrimOutput(ctx context.Context, q string, expiringBy int64) store.TrimmedOutput {
 	var got store.TrimmedOutput
 	if a.isCurrent(ctx, auditing) {

@@ -30,11 +30,11 @@ func lateAfter(heartbeat time.Duration) time.Duration { return heartbeat * 6 / 5
 // cannot be backdated.
 func PartialInterval(heartbeat time.Duration) time.Duration { return heartbeat * 2 / 5 }
 
-// reply describes Redis's answer to one heartbeat of this node. forgot says that Redis had lost the node's previous
-// heartbeat.
+// reply describes Redis's answer to one heartbeat of this node. The field "forgot" says that Redis had lost the
+// node's previous heartbeat.
 type reply struct {
 	sent, got       time.Time
-	at              int64 // Redis ms
+	at              int64 // the time of Redis in the answer, in ms
 	partial, forgot bool
 }
 

@@ -27,9 +27,8 @@ const (
 	// checkAhead is how much earlier than planned a queue is checked, if another queue needs a check anyway. That
 	// saves calls when there are many queues.
 	checkAhead = time.Second
-	// handoverTime is how long the previous sweeper can still receive pokes
-	// after the start of a term. Until then each queue is checked every
-	// handoverCheckEvery.
+	// handoverTime is how long the previous sweeper can still receive pokes after this sweeper was elected. Until
+	// then each queue is checked every handoverCheckEvery.
 	handoverTime, handoverCheckEvery = 1200 * time.Millisecond, 200 * time.Millisecond
 	// dueMargin is how long after the due time a job is promoted. Round trips
 	// to Redis vary by about so much, and an early call would find nothing.
@@ -114,17 +113,18 @@ func (t *term) markSwept(err error) {
 	}
 }
 
-// plan plans the next step in a queue, whose next job is due in next. That time counts from when the last call was
-// sent, and not from its reply. The next call takes as long to reach Redis as the last one did, so it arrives just
-// when the job is due. If it arrives too early, it moves nothing and returns the remaining time.
+// plan plans the next step in a queue. The argument "next" is the time until the queue's next job is due. That time
+// counts from when the last call was sent, and not from its reply. The next call takes as long to reach Redis as
+// the last one did, so it arrives just when the job is due. If it arrives too early, it moves nothing and returns
+// the remaining time.
 func (t *term) plan(q string, next time.Duration, moved int, sent time.Time) {
 	wait, due := nextCheck(next, moved, sent.Sub(t.began))
 	t.schedule.plan(q, sent.Add(wait), due)
 }
 
-// nextCheck returns how long after a call the queue should be handled again, and whether a job is due then. The
-// call has promoted moved jobs, and has said that the next job is due in next, which is negative if there is none.
-// age is the age of the term.
+// nextCheck returns how long after a call the queue should be handled again, and whether a job is due then. "moved"
+// is the number of jobs that the call has promoted, and "next" is the time until the next job is due, or negative
+// if there is none. "age" is the time since this sweeper was elected.
 func nextCheck(next time.Duration, moved int, age time.Duration) (wait time.Duration, due bool) {
 	wait = checkEvery
 	if age < handoverTime {

@@ -24,8 +24,8 @@ import (
 // The other 997 go into a backlog, which is handled while no other dead session waits.
 
 const (
-	registryEvery = time.Second // how often queues and dead sessions are listed
-	queuesAtOnce  = 4           // queues that are handled at a time
+	registryEvery = time.Second // the time between two reads of the registry
+	queuesAtOnce  = 4           // how many queues are handled at the same time
 )
 
 // recover returns the jobs of dead sessions to their queues until ctx ends.
@@ -65,7 +65,7 @@ type recoveryBacklog struct {
 	items    []backlogItem
 	failed   []backlogItem // retried at the time next
 	next     time.Time
-	failures int // in a row
+	failures int // how many tries in a row have failed
 }
 
 type backlogItem struct {
@@ -174,7 +174,7 @@ func (t *term) recoverBacklog(ctx context.Context, backlog *recoveryBacklog, due
 	}
 }
 
-// readRegistry reads the list of queues, and the sessions that other nodes have marked dead. taken is the set of
+// readRegistry reads the list of queues, and the sessions that are marked dead. The argument "taken" is the set of
 // dead sessions that were already handled, and the result replaces it.
 //
 // The first list of a term contains the dead sessions of a whole day. They are not recovered one by one, because
@@ -203,8 +203,8 @@ func (t *term) readRegistry(ctx context.Context, taken map[string]bool) map[stri
 }
 
 // markAndList marks a dead session as gone in some queues, so that it can claim nothing more, and returns its jobs
-// by queue. untouched says that no sweeper has marked the session there before and that no call has failed, so that
-// the list is complete. failed lists the queues in which a call has failed.
+// by queue. The result "untouched" says that no sweeper has marked the session there before and that no call has
+// failed, so that the list is complete. "failed" lists the queues in which a call has failed.
 func (t *term) markAndList(ctx context.Context, session string, queues []string) (held map[string][]string, untouched bool, failed []string) {
 	var mu sync.Mutex
 	held, untouched = map[string][]string{}, true

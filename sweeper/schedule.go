@@ -14,8 +14,9 @@ import (
 // The sweeper promotes delayed jobs in many queues, and must know which queue needs it next. dueSchedule keeps that
 // plan. (It has nothing to do with the schedules that users define.)
 //
-// A plan becomes wrong when a producer adds a job that is due before all others. The enqueue then pushes a poke to
-// a list in Redis. The second half of this file waits for these pokes, and makes promote check the queue at once.
+// A plan becomes wrong when a producer adds a job that is due before all others. The enqueue then pushes a short
+// message, called a poke, to a list in Redis. The second half of this file waits for these pokes, and makes the
+// loop promote check the queue at once.
 
 // dueSchedule plans when promote handles each queue: either when a job is due there, or when to check for the next
 // due time. promote takes a queue, handles it, and plans its next time. A poke can make that time earlier, even
@@ -32,7 +33,7 @@ type dueSchedule struct {
 type queuePlan struct {
 	at       time.Time // zero while promote handles the queue
 	due      bool      // a job is due then; otherwise it is only time for a check
-	failures int       // in a row
+	failures int       // how many calls in a row have failed
 }
 
 func newDueSchedule() *dueSchedule {
@@ -153,7 +154,7 @@ func (p *queuePlan) advance(at time.Time, due bool) {
 const (
 	pokeWait     = time.Second           // longest blocking call; Redis takes whole seconds here
 	pokePatience = 2 * time.Second       // how much longer the reply to that call may take
-	registryWait = 50 * time.Millisecond // between two checks whether the first list of queues has arrived
+	registryWait = 50 * time.Millisecond // the pause between two checks whether the first list of queues has arrived
 )
 
 // awaitPokes waits for pokes: messages that a queue has an earlier due time, or a flow has work.

@@ -24,8 +24,9 @@ import (
 // itself dies.
 
 // Witness is a second failure detector, which confirms that a silent session is dead. Testify returns false if it
-// does not know. It is called from several goroutines, and must return soon after ctx ends. For one session it is
-// called after each heartbeat during the first second, and then at most twice a second.
+// does not know. It is called from several goroutines, and must return soon after ctx ends. Once a session has been
+// silent for Options.Silence, Testify is called after each heartbeat of this node for a second, and then at most
+// twice a second.
 type Witness interface {
 	Testify(ctx context.Context, session string) bool
 }
@@ -35,7 +36,7 @@ type Options struct {
 	Space   *queue.Client // for all calls but the blocking ones
 	Poke    *queue.Client // for one blocking call at a time, with its own connection pool
 	Lock    *lock.Lock    // made for Session; its Options.Alive should call Sweeper.Alive
-	Session string        // of this node; this Sweeper never marks it dead
+	Session string        // the session of this node; this Sweeper never marks it dead
 	Watch   *Watch        // gets the result of each heartbeat of this node
 
 	Witness Witness       // optional; without one, only Lease applies
@@ -92,7 +93,7 @@ type Sweeper struct {
 	failures *failureTracker
 	running  sync.Mutex           // held by Run
 	term     atomic.Pointer[term] // the present term, or nil
-	waiters  sync.WaitGroup       // goroutines that may outlive their term: checkDeaths, awaitPokes, runFlows
+	waiters  sync.WaitGroup       // the goroutines that may outlive a term, such as awaitPokes and runFlows
 }
 
 // New returns a Sweeper. It makes no calls and starts no goroutine. The caller
@@ -125,8 +126,8 @@ func (s *Sweeper) Run(ctx context.Context) error {
 	})
 }
 
-// Alive reports whether all loops make progress, whether or not their calls
-// succeed. It is true for a candidate. It does not block.
+// Alive reports whether the main loops (promote, recover, audit and fire) make progress, whether or not their calls
+// succeed. It is true for a candidate, which is a node that is not the sweeper. It does not block.
 func (s *Sweeper) Alive() bool {
 	t := s.term.Load()
 	return t == nil || t.alive(time.Now())
@@ -158,7 +159,7 @@ func (s *Sweeper) runTerm(ctx context.Context, held tenure) {
 // Stats is a snapshot for metrics. Counters start at New and never decrease.
 type Stats struct {
 	Sweeping bool  // this node is the sweeper
-	Epoch    int64 // of that term; 0 without one
+	Epoch    int64 // the epoch of the present term; 0 without a term
 	HasFlows bool  // the term runs flows, since one was started in this namespace
 
 	Tenures   int64 // times that the lock was held

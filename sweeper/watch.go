@@ -40,7 +40,7 @@ type Watch struct {
 	last    time.Time // when the last answered heartbeat was sent
 	seen    map[string]observedBeat
 	missing map[string]time.Time // sessions that have disappeared since the last gap, and when
-	newest  reply                // also before a gap
+	newest  reply                // the latest answer, which is kept across a gap
 
 	// for partial answers: see partial.go
 	lateAfter time.Duration
@@ -48,9 +48,9 @@ type Watch struct {
 	allUntil  time.Time // until then Ask asks for all sessions
 }
 
-// observedBeat is the last heartbeat of a session. since is when the first answer with that heartbeat arrived. The
-// silence lasts from then until this node sent its last answered heartbeat, so a slow answer never makes a silence
-// longer.
+// observedBeat is the last heartbeat of a session. The field "since" is when the first answer with that heartbeat
+// arrived. The silence lasts from then until this node sent its last answered heartbeat, so a slow answer never
+// makes a silence longer.
 type observedBeat struct {
 	beat  int64
 	since time.Time
@@ -160,7 +160,8 @@ func (w *Watch) beatAndSilence(session string, now time.Time) (beat int64, silen
 	if !ok || w.isStale(now) {
 		return s.beat, 0, ok
 	}
-	// A backdated silence counts only after a while, so that a live session has time to send its next heartbeat.
+	// A silence that was backdated (partial.go) counts in full only after the heartbeat has been listed for w.gap,
+	// so that a live session has time to send its next heartbeat.
 	if w.last.Sub(s.listed) < w.gap {
 		s.since = s.listed
 	}

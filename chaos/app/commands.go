@@ -25,10 +25,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// The user describes an application with shell commands: one starts a copy of it, one enqueues the load, and one
-// checks the outcome. This file runs those commands, and the Kelpie nodes that serve the API to them. Environment
-// variables such as KELPIE_REDIS point each command at the run's own Redis. A copy that ends is started again, as a
-// supervisor would do in production.
+// A chaos run tests a user's application by injecting faults, such as killing its processes. The user describes the
+// application with shell commands: one starts a copy of it, one enqueues the load, and one checks the outcome. This
+// file runs those commands, and the Kelpie nodes that serve the API to them. Environment variables such as
+// KELPIE_REDIS point each command at the run's own Redis. A copy that ends is started again, as a supervisor would
+// do in production.
 
 const host = "127.0.0.1"
 
@@ -42,8 +43,8 @@ type appCopy struct {
 	command string // the user's shell command; "" if the copy is a "kelpie node"
 	child   *process.Child
 	since   time.Time // when child was started
-	joined  bool      // child has contacted the run's Redis or node
-	again   bool      // child is a restart of the same command
+	joined  bool      // the process has contacted the run's Redis or node
+	again   bool      // the process is a restart of the same command
 	fault   *fault    // the fault that is hitting the copy, or nil
 }
 

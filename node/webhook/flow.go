@@ -84,8 +84,8 @@ func writeJSON(b *bytes.Buffer, v any) {
 	}
 }
 
-// needsAnswer reports whether something depends on the body of a 2xx answer. If so, the attempt fails when the
-// body does not arrive completely. For other jobs the status alone decides.
+// needsAnswer reports whether something depends on the body of a 2xx answer. If so, the attempt fails when the body
+// does not arrive completely. For other jobs an incomplete body does no harm.
 func needsAnswer(job *queue.Info, resp *http.Response) bool {
 	mark := jobrun.MarkOf(job)
 	if len(mark.AddsTo) > 0 || jobrun.IsInput(job) { // the body may add jobs, or a later step reads it

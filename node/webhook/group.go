@@ -16,7 +16,7 @@ import (
 // A receiver that answers 429 (Too Many Requests) wants fewer requests in general, so delaying only the one webhook
 // would not help. The handler therefore holds (pauses) the job's whole group, which is the set of jobs in the queue
 // that share a key. For example, after a 429 with "Retry-After: 30", the group is paused for 30 s. A producer can
-// group its webhooks by receiver with Request.HostGroup.
+// group its webhooks by receiver with Request.HostGroup. Such a group is held only if Options.Hold names its host.
 
 // A 429 without Retry-After holds a group for defaultHold. No hold is longer than maxHold.
 const (

@@ -25,9 +25,9 @@ import (
 // The receiver could also answer so slowly that its deliveries occupy all of the node's workers. The type hosts
 // prevents that by limiting the concurrent deliveries to each host.
 
-// special lists the networks that are not public, from the IANA registries and the
-// conventions of cloud providers. In IPv6 only 2000::/3 is public, except for the
-// parts of it that are listed here.
+// special lists the networks that are not public, from the IANA registries and the conventions of cloud providers.
+// The field "is" describes a network in error messages. In IPv6 only 2000::/3 is public, except for the parts of it
+// that are listed here.
 var special = []struct {
 	net netip.Prefix
 	is  string
@@ -182,7 +182,7 @@ type result int
 
 const (
 	inconclusive result = iota // the connection was refused or reset, or the node ended the delivery
-	answered                   // with whatever status
+	answered                   // the receiver answered, with any status
 	timedOut
 )
 
@@ -191,7 +191,7 @@ const (
 // 16, and so on down to 1. Each answer raises the limit by one again. No state is kept for a host that is idle and
 // has its full limit.
 type hosts struct {
-	max int // limit of a healthy host
+	max int // the limit of a host without timeouts
 
 	mu      sync.Mutex // guards what follows
 	known   map[string]*host

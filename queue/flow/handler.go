@@ -11,6 +11,10 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// A job of a flow often works with the other steps. For example, it finds the images that a later batch must
+// resize, or it needs the results of an earlier step. Its handler calls Add to create such jobs, and Results or
+// Result to read such results.
+
 // Attempt is the job that a handler has received: a *queue.Job, *jobrun.Claim or *queue.Info.
 type Attempt = jobrun.Attempt
 

@@ -9,6 +9,10 @@ import (
 	"strings"
 )
 
+// The outbox lives in a database that the user has configured for the application. Some settings would make a relay
+// fail silently: it would see no rows, enqueue rows that are later rolled back, or change the text of payloads. The
+// checks here find such settings, so that the user gets an error that names the remedy.
+
 // Check tests whether a relay can work with this table and connection. It changes no row. It returns an error
 // if:
 //   - the table or a column is missing
@@ -86,8 +90,9 @@ func (t table) inspect(ctx context.Context, db *session) (warnings []string, err
 	return warnings, err
 }
 
-// policies lists the conditions of row-level security for each right of the user, or NULL if there
-// is no policy for it.
+// policies is a query that lists the conditions of row-level security for each privilege (SELECT, UPDATE, DELETE)
+// that the user has. Its columns are the privilege, whether the policy is permissive (NULL if the privilege has no
+// policy), and the condition.
 const policies = `SELECT c.name, p.polpermissive,
   '(' || coalesce(pg_get_expr(p.polqual, p.polrelid), CASE WHEN p.polpermissive THEN 'false' ELSE 'true' END) || ') AND (' ||
   coalesce(CASE WHEN c.name = 'UPDATE' THEN pg_get_expr(p.polwithcheck, p.polrelid) END, 'true') || ')'
@@ -96,8 +101,8 @@ LEFT JOIN pg_policy p ON p.polrelid = to_regclass(CAST($1 AS text)) AND CAST(p.p
   AND EXISTS (SELECT 1 FROM unnest(p.polroles) r WHERE CASE WHEN r = 0 THEN true ELSE pg_has_role(r, 'USAGE') END)
 WHERE has_table_privilege(CAST($1 AS text), c.name)`
 
-// checkPolicies fails if row-level security lets the user read or delete no row. It warns unless the
-// policies plainly admit all rows.
+// checkPolicies fails if row-level security lets the user read no row or delete no row. It returns a warning if a
+// policy may hide some rows.
 func (t table) checkPolicies(ctx context.Context, db *session) (warnings []string, err error) {
 	granted, permissive, restrictive := map[string]bool{}, map[string][]string{}, map[string]string{}
 	err = db.each(ctx, policies, []any{t.quoted}, func(rows *sql.Rows) error {
@@ -120,10 +125,11 @@ func (t table) checkPolicies(ctx context.Context, db *session) (warnings []strin
 		admitsAll, admitsSome := !granted[right], !granted[right]
 		for _, condition := range permissive[right] {
 			var holds sql.NullBool
-			_, err := db.first(ctx, "SELECT "+condition+restrictive[right], nil, &holds) // it fails if it needs a row
+			// the query fails if the condition refers to a column
+			_, err := db.first(ctx, "SELECT "+condition+restrictive[right], nil, &holds)
 			admitsAll, admitsSome = admitsAll || err == nil && holds.Bool, admitsSome || err != nil || holds.Bool
 		}
-		if !admitsSome && right != "UPDATE" { // without it, good rows are still relayed
+		if !admitsSome && right != "UPDATE" { // without UPDATE, good rows are still relayed
 			return nil, fmt.Errorf("row-level security of table %s allows no %s of any row: %s", t.Name, right, remedy)
 		} else if !admitsAll {
 			doubtful = cmp.Or(doubtful, right)

@@ -38,9 +38,9 @@ func badRowOf(key rowKey, r *queue.Request, why error) badRow {
 
 func isStrict(r *queue.Request) bool { return r.Order == queue.OrderStrict && r.Group != "" }
 
-// holds decides which rows must wait. Each read of the table uses a new holds, and shows it the rows in the order
-// of seq. The row that blocks a group comes before the rows that it holds, so no relay has to remember a blocked
-// group between reads. Nothing is written to a held row.
+// holds decides which rows must wait. Each read of the table creates a new value of this type, and shows it the
+// rows in the order of seq, the table's primary key. The row that blocks a group comes before the rows that it
+// holds, so no relay has to remember a blocked group between reads. Nothing is written to a held row.
 type holds struct {
 	reserved map[string]time.Time // by uuid: when to try a row again whose id was reserved
 	now      time.Time

@@ -17,7 +17,11 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Limits of one statement. MariaDB takes 16 MiB by default.
+// An application wants a job to exist only if its own transaction commits, for example the mail for an order that
+// it has just stored. So it does not call Redis, but inserts the job as a row of the outbox table, in that same
+// transaction. The functions here validate the jobs and build that INSERT. A Relay later moves the rows to Redis.
+
+// Limits of one INSERT statement. By default MariaDB accepts statements of up to 16 MiB.
 const (
 	maxInsertRows  = 1000
 	maxInsertBytes = 4 << 20

@@ -32,9 +32,9 @@ type queueState struct {
 	readAt   int64     // the time (ms) on its Redis before the current read; 0 if no recent time is known
 	sending  *send     // nil if no rows are on their way
 	usedAt   time.Time // when the last send began
-	err      error     // of the last send
+	err      error     // the error of the last send
 	full     bool      // the last send found the queue at its capacity
-	failures int       // in a row
+	failures int       // how many sends in a row have failed
 	retryAt  time.Time
 }
 
@@ -56,9 +56,9 @@ type passResult struct {
 	standby  bool          // another relay was faster with all rows of this pass, or the rows are stuck
 	stuck    error         // set if rows reappear unchanged after their DELETE or UPDATE
 	toMark   []badRow
-	bad      error // of the first bad row
-	waiting  error // of the first row whose id is reserved
-	fullErr  error // of a queue that is full
+	bad      error // the error of the first bad row
+	waiting  error // the error of the first row whose id is reserved
+	fullErr  error // the error of a queue that is full
 	redisErr error
 }
 
@@ -79,7 +79,7 @@ type trigger int
 
 const (
 	polled  trigger = iota
-	woken           // Wake was called; read the table even while the reader rests
+	woken           // Wake was called; read the table even during a rest, which is a pause in reading (read.go)
 	flushed         // Flush was called; also retry failed queues at once, and wait for all sends
 )
 
@@ -119,8 +119,8 @@ func (r *Relay) pass(ctx context.Context, why trigger) (result passResult, err e
 	return result, err
 }
 
-// startSends reads rows from the table, and starts one send for each of their queues. limited applies to the
-// database. The sends use ctx instead, because they can outlive the pass.
+// startSends reads rows from the table, and starts one send for each of their queues. The context "limited" has the
+// timeout of the pass, and applies to the database. The sends use ctx instead, because they can outlive the pass.
 func (r *Relay) startSends(ctx, limited context.Context, why trigger, result *passResult) (err error) {
 	skipped, passed := r.prepareQueues(why == flushed), r.reader.passed
 	if why == polled {
@@ -229,7 +229,7 @@ func (r *Relay) finishSends(ctx context.Context, wait time.Duration, result *pas
 			if !row.Done {
 				continue
 			}
-			// A stuck row will be read again, so its receipt must not be shortened.
+			// A row that reappears after its DELETE will be read again, so its receipt must not be shortened.
 			if r.written[s.keys[i].seq] = row.UUID; result.stuck == nil || !row.Repeat {
 				receipts[name] = append(receipts[name], row.UUID)
 			}

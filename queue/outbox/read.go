@@ -36,7 +36,7 @@ type reader struct {
 
 	limit    int                  // the most rows that the next statement reads with their payloads
 	passed   int64                // how many held and blocking rows the last read had to skip
-	reserved map[string]time.Time // see holds
+	reserved map[string]time.Time // by uuid: when to try a row again whose job ID was reserved
 
 	restUntil          time.Time
 	lastBad, lastHeld  int64    // the highest seq of a bad row, and of a held row
@@ -104,7 +104,8 @@ func (r *reader) next(ctx context.Context, skipped []any) (b batch, took time.Du
 	if err != nil {
 		return batch{}, 0, fmt.Errorf("read table %s: %w", r.table.Name, err)
 	}
-	// The rows are large, and the database sends all that are asked for, so ask for fewer.
+	// If the read was cut short by its size in bytes, ask for fewer rows next time, because the database sends all
+	// rows that are asked for.
 	if b.bytes >= maxReadBytes && len(b.rows) < r.limit {
 		r.limit = max(len(b.rows), 1)
 	} else {

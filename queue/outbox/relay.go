@@ -19,12 +19,17 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// The rows that an application has committed to its outbox table become jobs only when a relay moves them to Redis.
+// A relay must keep working through outages of the database and of Redis, and must tell operators when rows pile
+// up. Run is that loop. It repeats a pass, which relays one batch of rows (pass.go), chooses the pause before the
+// next pass, and keeps the counts and errors that Info reports.
+
 const (
 	defaultPoll  = 50 * time.Millisecond
-	standbyPause = time.Second // while another relay does the work
+	standbyPause = time.Second // the pause while another relay does the work
 	firstPause   = 100 * time.Millisecond
-	longestPause = 5 * time.Second // after failures in a row
-	fullPause    = 5 * time.Second // of a queue that is at its capacity
+	longestPause = 5 * time.Second // the longest pause after failures in a row
+	fullPause    = 5 * time.Second // how long rows wait after their queue was full or their job ID was reserved
 	passTimeout  = 30 * time.Second
 	countEvery   = 10 * time.Second
 	checkEvery   = time.Minute
@@ -61,11 +66,11 @@ type Relay struct {
 	log    zerolog.Logger
 	wake   chan struct{}
 
-	passing      sync.Mutex // held during a pass, and guards the next fields
+	passing      sync.Mutex // locked during a pass, and guards the fields up to mu
 	queues       map[string]*queueState
 	reader       reader
 	written      map[int64]string // the uuids of the rows that were deleted or marked since the last read, by seq
-	returns      int              // reads in a row that had such a row
+	returns      int              // how many reads in a row have contained such a row
 	checkedAt    time.Time
 	countedAt    time.Time
 	countTime    steadyTime
@@ -132,7 +137,8 @@ func (r *Relay) Run(ctx context.Context) error {
 			failures++
 		default:
 			failures, pause = 0, result.pause(pause)
-			if result.read > 0 && result.readTime > 0 && pause > r.opts.Poll { // a busy application would keep the slow reads going
+			// ignore Wake, or a busy application would cause one slow read after another
+			if result.read > 0 && result.readTime > 0 && pause > r.opts.Poll {
 				wake = nil
 			}
 		}
@@ -238,7 +244,7 @@ func (r *Relay) report(result passResult, err error) {
 	}
 }
 
-// check repeats Table.Check, if the last one is old.
+// check repeats Table.Check if the last successful check is older than checkEvery.
 func (r *Relay) check(ctx context.Context) error {
 	if time.Since(r.checkedAt) < checkEvery {
 		return nil
@@ -257,8 +263,9 @@ func (r *Relay) check(ctx context.Context) error {
 	return nil
 }
 
-// count refreshes the numbers of Info if they are old, or sooner if they have changed. With now it
-// does not spare the database.
+// count counts the rows for Info every 10 s, and sooner if the bad or held rows have changed. It leaves countPause
+// between two counts, so that slow counts do not keep the database busy. If the argument "now" is true, a count
+// after such a change does not wait for that pause.
 func (r *Relay) count(ctx context.Context, now bool) error {
 	began := time.Now()
 	if age := began.Sub(r.countedAt); age < max(countEvery, r.countPause) && (!r.recount || !now && age < r.countPause) {

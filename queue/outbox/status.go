@@ -7,6 +7,10 @@ import (
 	"time"
 )
 
+// Rows that stay in the outbox table are jobs that do not run, so an operator needs to see how many there are, how
+// old they are, and why they stay. Table.Status reads that from the database alone, so it also works while no relay
+// runs. A relay uses the same count for its Info.
+
 // Status summarizes the rows that are in an outbox table.
 type Status struct {
 	// Pending is the number of rows without an error, which are not relayed yet. It includes the rows that
@@ -71,15 +75,16 @@ func (t Table) Status(ctx context.Context, db *sql.DB) (Status, error) {
 	return c.Status, nil
 }
 
-// census is the status without errors and warnings, and what a relay needs besides.
+// census is the result of a count: a Status without its errors and warnings, and some details that only a relay
+// needs.
 type census struct {
 	Status
 	reserved          int64  // held rows that wait for their id
-	lastBad           int64  // the highest seq
+	lastBad           int64  // the highest seq of a bad row
 	oldest, firstHeld string // the uuids of the rows with OldestMS and HeldMS
 }
 
-// count counts the rows. It looks for held ones among the first limit.
+// count counts the pending and the bad rows. It looks for held rows only among the first "limit" rows.
 func (t table) count(ctx context.Context, db *session, reserved map[string]time.Time, limit int64) (c census, err error) {
 	var blocking int64
 	var lastBad sql.NullInt64
@@ -109,6 +114,6 @@ func (t table) count(ctx context.Context, db *session, reserved map[string]time.
 		}
 		return true
 	})
-	c.Held = min(c.Held, c.Pending) // more can have come since the first statement
+	c.Held = min(c.Held, c.Pending) // rows can have been inserted since the first statement
 	return c, err
 }

@@ -66,7 +66,7 @@ func (t Table) allHooks() []queue.EnqueueHook {
 // dialect contains the pieces of SQL that differ between the databases.
 type dialect struct {
 	quote   string
-	columns string // of CREATE TABLE
+	columns string // the part of CREATE TABLE after the table's name
 	ageMS   string // the expression for the age of a row in milliseconds
 	delete  string // begins a DELETE; %s is the table
 }

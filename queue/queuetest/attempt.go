@@ -21,14 +21,14 @@ import (
 
 // attempt is a claimed job whose handler is running.
 type attempt struct {
-	context.Context // of the handler
+	context.Context // the context that the handler receives
 	space           *Space
 	claim           *jobrun.Claim
 	began, deadline time.Time // by the Space's clock
 	cancel          context.CancelCauseFunc
-	stop            context.CancelFunc // of the timeout
+	stop            context.CancelFunc // releases the timer of the timeout
 	wake            chan struct{}      // signals that a client ran a command, which may have cancelled the job
-	dropped         atomic.Bool        // Twice has dropped one of its saves
+	dropped         atomic.Bool        // the option Twice has dropped a save of this attempt
 }
 
 // begin registers a running attempt, and creates the context for its handler.
@@ -95,7 +95,7 @@ type handlerEnd struct {
 	returned error
 }
 
-// handle runs the handler of a claim, and waits for its result. Handlers that share the wait group start begin at
+// handle runs the handler of a claim, and waits for its result. Handlers that share the wait group "start" begin at
 // the same time.
 func (s *Space) handle(ctx context.Context, c *jobrun.Claim, h jobrun.Handler, start *sync.WaitGroup) (handlerEnd, error) {
 	a := s.begin(ctx, c)

@@ -13,9 +13,9 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// OnMany is like On, but for a batch handler as node.HandleMany takes it. Drain passes up to size due jobs of
-// one queue to each call of h, and does not wait for more jobs. With Overlap, and in the second runs of Twice,
-// each job gets a call of its own.
+// OnMany is like On, but for a batch handler as node.HandleMany takes it. Drain passes up to size due jobs of one
+// queue to each call of h, and does not wait for more jobs. Each job gets a call of its own with Overlap, in the
+// second runs of Twice, and if the kind is defined with MaxAttempts 1.
 func OnMany[In any](kind queue.Kind[In], size int, h func(context.Context, []*queue.Job[In]) error) Handled {
 	newHandler := func(o many.Options) (jobrun.Handler, func()) {
 		o.Wait, o.Values = math.MaxInt64, context.Background
@@ -26,7 +26,7 @@ func OnMany[In any](kind queue.Kind[In], size int, h func(context.Context, []*qu
 	return Handled{kind: kind.Name(), handler: alone, defined: definitionOf(kind.Options()), size: size, newHandler: newHandler}
 }
 
-// claimMore returns first and the due jobs that can share its call.
+// claimMore returns the claim "first" and the due jobs that can share its call.
 func (s *Space) claimMore(ctx context.Context, first *jobrun.Claim, k Handled) ([]*jobrun.Claim, error) {
 	claims := []*jobrun.Claim{first}
 	for len(claims) < k.size {
@@ -39,8 +39,8 @@ func (s *Space) claimMore(ctx context.Context, first *jobrun.Claim, k Handled) (
 	return claims, nil
 }
 
-// runMany runs first and other due jobs of its kind in one call. It starts their attempts one by one, and
-// waits until each has joined the batch, so that no timer decides which jobs share the call.
+// runMany runs the claim "first" and other due jobs of its kind in one call. It starts their attempts one by one,
+// and waits until each has joined the batch, so that no timer decides which jobs share the call.
 func (s *Space) runMany(t testing.TB, ctx context.Context, first *jobrun.Claim, k Handled) ([]Outcome, error) {
 	claims, err := s.claimMore(ctx, first, k)
 	for i := 1; err == nil && i < len(claims); i++ { // the first has its options already

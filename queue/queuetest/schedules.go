@@ -9,6 +9,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
 )
 
+// A test of a daily schedule cannot wait for days, so it moves the clock. If the clock jumped by three days at
+// once, the ticks (scheduled times) on the way would count as missed. So Advance moves the clock from tick to tick,
+// and enqueues each tick's job on time, as the sweeper would.
+
 // maxTicks is the maximum number of ticks that one Advance fires.
 const maxTicks = 10_000
 

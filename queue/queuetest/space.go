@@ -63,7 +63,7 @@ type Space struct {
 	client  *queue.Client
 	session *jobrun.Session
 	picking sync.Mutex // held while searching for a job to claim
-	sending sync.Mutex // held during a fetch: a session may have at most two in flight per queue
+	sending sync.Mutex // held during a fetch, because Redis refuses fetches that arrive out of order
 
 	reporting   sync.Mutex // keeps reports in their order
 	middleware  []queue.Middleware
@@ -73,13 +73,13 @@ type Space struct {
 	overlap     bool
 	validTokens sync.Map // for Overlap: claimKey of a stale attempt -> token of the valid attempt
 
-	settling sync.Mutex    // held while runner works
+	settling sync.Mutex    // held while the flows are advanced
 	runner   *flows.Runner // nil until the first flow starts
 
 	mu       sync.Mutex
 	now      func() time.Time
-	ahead    time.Duration // the sum of all calls of Advance
-	last     time.Time     // the clock never goes back
+	ahead    time.Duration // how far Advance and Outage have moved the clock in total
+	last     time.Time     // the latest time that was read, so that the clock never goes back
 	clients  []*queue.Client
 	attempts map[*attempt]bool
 }

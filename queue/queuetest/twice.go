@@ -13,8 +13,9 @@ import (
 
 // Jobs are delivered at least once: if a node crashes just before it reports a result, the job runs again. That is
 // rare in production, so a handler that is not idempotent can go unnoticed for a long time. The option Twice
-// simulates such a crash for every job in a test. It gives the finished job a new token and runs it again. It also
-// makes saves fail by changing their token, so that Redis refuses them as stale.
+// simulates such a crash whenever a job of a test succeeds, unless the job has only one attempt. It gives the
+// finished job a new token and runs it again. It also makes saves fail by changing their token, so that Redis
+// refuses them as stale.
 
 // Twice is an option of New that tests whether handlers are idempotent. When a handler has returned nil, its
 // result is dropped, as if the node had crashed, and the handler runs again at once with a higher Job.Fence.
@@ -73,7 +74,7 @@ func (saveDropper) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.Pro
 
 func (d saveDropper) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 	script := store.SaveScript
-	id := 3 + len(script.Keys) // token, name, number and value follow
+	id := 3 + len(script.Keys) // the index of the job's id in the command; token, name, number and value follow
 	return func(ctx context.Context, cmd redis.Cmder) error {
 		args := cmd.Args()
 		if len(args) < id+2 {

@@ -15,6 +15,10 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// No node runs in a test, so the test itself decides when a job runs. Work runs one job, and Drain runs all due
+// jobs. Both claim the job and record its result with the same scripts as a node, so that the test sees the
+// retries, delays and states of production.
+
 // Outcome describes one attempt that Work or Drain has run, and what happened to the job afterwards.
 type Outcome struct {
 	// Info describes the job and this attempt, for example ID and Attempt.
@@ -24,7 +28,7 @@ type Outcome struct {
 	// a constant such as queue.OutcomeRetry, or convert it to a state: o.Ended.State() == queue.Dead.
 	Ended jobdata.Outcome
 
-	// State is the job's new state. A completed or cancelled job is deleted at once unless it has a retention.
+	// State is the job's new state. By default a completed job is deleted at once, so Client.Job may not find it.
 	// State is empty if the job was removed while it ran, so that its result was rejected.
 	State queue.State
 
@@ -49,9 +53,8 @@ type Outcome struct {
 	// Log lists the lines that the handler passed to Job.Log.
 	Log []string
 
-	// Output is the text that the handler wrote to Job.Output, including the text from before a wait or a yield.
-	// If the text is too long for a job, its middle
-	// is left out.
+	// Output is the text that the handler wrote to Job.Output, including the text from before a wait or a yield. If
+	// the text is too long for a job, its middle is left out.
 	Output string
 
 	// Added lists the jobs that the handler added to its flow. They run only if State is queue.Completed.
@@ -97,7 +100,7 @@ type Handled struct {
 	handler jobrun.Handler
 	defined jobrun.Definition
 
-	// Only from OnMany.
+	// Only OnMany sets these fields.
 	size       int
 	newHandler func(many.Options) (h jobrun.Handler, flush func())
 }
@@ -135,7 +138,8 @@ func Drain(t testing.TB, s *Space, kinds ...Handled) []Outcome {
 		}
 		if len(o) > 0 {
 			all, last = append(all, o...), o[0].Queue
-		} else if !s.settle(t) { // only now, so that a batch needs few passes
+			// advance the flows only when no job is due, so that this is not done after each job of a batch
+		} else if !s.settle(t) {
 			return all
 		}
 	}
@@ -143,8 +147,8 @@ func Drain(t testing.TB, s *Space, kinds ...Handled) []Outcome {
 	return nil
 }
 
-// work runs the next due job of these kinds, or the next batch of OnMany. It returns nil if no job is due.
-// likely names a queue that probably has such a job, or is empty.
+// work runs the next due job of these kinds, or the next batch of OnMany. It returns nil if no job is due. The
+// argument "likely" names a queue that probably has such a job, or is empty.
 func (s *Space) work(t testing.TB, handlers map[string]Handled, likely string) ([]Outcome, error) {
 	ctx := context.WithoutCancel(t.Context())
 	if _, err := s.fire(ctx); err != nil { // Options.Now may have moved the clock
@@ -182,9 +186,10 @@ func (s *Space) work(t testing.TB, handlers map[string]Handled, likely string) (
 	return nil, nil
 }
 
-// claim claims the next waiting job of these kinds; jobs ahead of it keep their position. It
-// returns nil if there is none, if it is throttled, or if the queue is paused or at its limit.
-// If such a job is likely, it fetches before it looks: listing a long queue takes longer than a fetch.
+// claim claims the next waiting job of these kinds. The jobs ahead of it keep their position. It returns nil if
+// there is no such job, if the job is throttled, or if the queue is paused or at its limit. If the argument
+// "likely" is true, it skips the search for such a job and fetches at once, because listing a long queue takes
+// longer than a fetch.
 func (s *Space) claim(ctx context.Context, name string, handlers map[string]Handled, likely bool) (*jobrun.Claim, error) {
 	s.picking.Lock()
 	defer s.picking.Unlock()
@@ -213,7 +218,8 @@ func (s *Space) claim(ctx context.Context, name string, handlers map[string]Hand
 	return x.Claims[0], nil
 }
 
-// sort moves the new jobs of a grouped queue into their groups. One fetch sorts only some.
+// sort moves the new jobs of a grouped queue into their groups. One fetch sorts only a limited number of jobs, so
+// it fetches repeatedly.
 func (s *Space) sort(ctx context.Context, name string) error {
 	if grouped, err := s.own.HExists(ctx, store.Of(s.jobs).Keys.Of(name, "meta"), "grouped").Result(); err != nil || !grouped {
 		return err

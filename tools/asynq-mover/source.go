@@ -158,9 +158,9 @@ func (s source) own(ctx context.Context, queue string) ([]string, error) {
 	return taken.Val(), err
 }
 
-// owned is the beginning of each script that changes tasks. It refuses a mover that does not own the queue. The
-// keys from KEYS[6] on are the tasks. ARGV holds the mover's token, followed by a fixed number of values for each
-// task.
+// owned is the beginning of each script that changes tasks. It refuses a mover that does not own the queue. KEYS[1]
+// to KEYS[5] are the owner, the taken list, and asynq's pending, scheduled and retry keys. The keys from KEYS[6] on
+// are the tasks. ARGV holds the mover's token, followed by a fixed number of values for each task.
 //
 // The first write of each script frees memory. A full Redis allows such a write, and then lets the script run to
 // its end.

@@ -1,8 +1,8 @@
 // Gotest wraps "go test" for this repository's test runs, so that a developer need not search a long log for the
 // failures. It passes its arguments on, and its last lines name each failed test with the command that repeats it.
 //
-// Before that summary, it runs each failed test once more, alone. A test that passes then is reported as FLAKY, and
-// any other as FAILED. Both fail the run.
+// Before that summary, it runs up to ten failed tests once more, each alone. A test that passes then is reported as
+// FLAKY, and any other as FAILED. Both fail the run.
 //
 // .ci/test.sh starts it, and these environment variables control it:
 //

@@ -18,8 +18,8 @@ const (
 	longestSeconds = 300 // a longer test is not repeated; some tests can take an hour
 )
 
-// repeatFailures runs each failed test once more, alone and without freezes. args are the arguments of the first
-// run.
+// repeatFailures runs the failed tests once more, within the two limits above, each alone and without the freezes
+// of GOTEST_STALLS. args are the arguments of the first run.
 func (r *report) repeatFailures(args []string) {
 	repeats := 0
 	for i := range r.failures {
