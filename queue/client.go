@@ -88,8 +88,9 @@ func New(rdb redis.UniversalClient, o Options) (*Client, error) {
 	return &Client{shared, jobstore.New(s, through)}, nil
 }
 
-// Close waits for the commands that are in flight, and makes the client reject new commands with ErrClosed. It
-// does not close the Redis client that was passed to New. It is safe to call Close more than once.
+// Close waits for the commands that are in flight. Afterwards, calls such as Enqueue return ErrClosed, but plain
+// reads still work. Close does not close the Redis client that was passed to New. It is safe to call Close more
+// than once.
 func (c *Client) Close() error {
 	c.sender.Close()
 	return nil

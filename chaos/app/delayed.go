@@ -9,8 +9,9 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/internal/overlap"
 )
 
-// An application may enqueue a reminder that is due tomorrow. A run cannot wait that long, but should test that
-// handler too. So after the load it makes such jobs due, one kind at a time.
+// An application may enqueue a reminder that is due tomorrow. A chaos run cannot wait that long, but should test
+// that handler too. So when the user's load command has enqueued its jobs and ended, the run makes such jobs due,
+// one kind at a time.
 
 // advanceDelayed makes the delayed jobs of one kind due, and reports whether there were any. The
 // caller has waited until all other jobs have ended.
@@ -65,7 +66,7 @@ func (l *jobLog) onlyAdvanced(keys []jobKey) bool {
 	return !slices.ContainsFunc(keys, func(key jobKey) bool { return !l.jobs[key].advanced || len(l.jobs[key].attempts) > 0 })
 }
 
-// isAskedFor reports whether a copy has ever asked the queue for jobs of a kind.
+// isAskedFor reports whether a copy of the application has ever asked the queue for jobs of a kind.
 func (q *queueLog) isAskedFor(kind string) bool {
 	for limits := range q.asked {
 		if overlap.Allows(limits, kind) {

@@ -15,21 +15,23 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// This file replaces one release of the application by another during the load, as a rolling restart does.
+// A deploy can break jobs that the old release has enqueued, if the new release cannot read them. To test that, a
+// chaos run replaces one release of the user's application by another, copy by copy as a rolling restart does,
+// while the user's load command enqueues jobs.
 //
 // While both releases run, each job soon finds a copy that can read it, which proves little. So the run pauses all
 // queues before it replaces the last copy. The jobs that the first release enqueues meanwhile then meet only the
 // second release, as delayed jobs and retries do after a real deploy.
 
 const (
-	mixedFor  = time.Second     // after each replaced copy
-	gatherFor = 3 * time.Second // at most, for jobs of the first release during the pause
-	gathered  = 3               // jobs that end that wait
+	mixedFor  = time.Second     // how long both releases run after each replaced copy
+	gatherFor = 3 * time.Second // the longest wait for jobs of the first release during the pause
+	gathered  = 3               // that wait ends as soon as this many jobs are waiting
 )
 
 // Deploy describes the second release of a run.
 type Deploy struct {
-	Command    string // of a copy; it takes the place of Options.Node or Options.Worker
+	Command    string // the shell command that starts a copy; it replaces Options.Node or Options.Worker
 	IsRollback bool   // the run starts with the newer release
 }
 
@@ -41,7 +43,8 @@ func (d Deploy) releaseVariable() string {
 	return "KELPIE_RELEASE=old"
 }
 
-// deploy replaces all copies, once a job has started. Copy 1 is the last, because loads prefer it.
+// deploy replaces all copies, once a job has started. Copy 1 is replaced last, because the load gets the addresses
+// of that copy in PORT and KELPIE_API.
 func (r *run) deploy(ctx context.Context, loadEnded <-chan struct{}) error {
 	r.await(ctx, r.Timeout, func() bool {
 		return isClosed(loadEnded) || slices.ContainsFunc(r.log.all, func(j *job) bool { return len(j.attempts) > 0 })
@@ -96,7 +99,7 @@ func (l *jobLog) countWaiting() (n int) {
 func (r *run) replace(ctx context.Context, c *appCopy, command string) error {
 	var child *process.Child
 	f := &fault{name: Stop, copy: c}
-	if !r.await(ctx, freezeTimeout+stopTimeout+r.StartTimeout, func() bool { // another fault may have the copy
+	if !r.await(ctx, freezeTimeout+stopTimeout+r.StartTimeout, func() bool { // wait until no fault hits the copy
 		if c.works() {
 			f.began, child = time.Now(), c.child
 			c.command, c.fault, r.faults = command, f, append(r.faults, f)
@@ -140,12 +143,12 @@ func (r *run) pauseAll(ctx context.Context, pauses bool) error {
 	return nil
 }
 
-// stranded is the error for jobs that no copy runs.
+// stranded is the error for waiting jobs that no copy runs.
 type stranded struct{ error }
 
-// afterStranded decides what such jobs mean in a run with two releases. After an upgrade they are a failure. But a
-// new release may add a kind, whose jobs must then wait after a rollback. So that run deploys the new release again,
-// as its user would.
+// afterStranded decides what stranded jobs mean in a run with two releases. After an upgrade they are a failure.
+// But a new release may add a kind, whose jobs must then wait after a rollback. So the run of a rollback deploys
+// the new release again, as its user would.
 func (r *run) afterStranded(ctx context.Context, end *ending, cause stranded) error {
 	if !r.Deploy.IsRollback {
 		end.failed = fmt.Errorf("after the upgrade, %w", cause)
@@ -163,8 +166,9 @@ func (r *run) afterStranded(ctx context.Context, end *ending, cause stranded) er
 	return r.awaitJobs(ctx, end)
 }
 
-// endUnreadable takes the jobs for dead that the only running release cannot read. A node would let them wait for an
-// hour in vain, because another release has run a moment ago, or because the faults restart workers all the time.
+// endUnreadable cancels the jobs that the only running release cannot read, and has the judge count them as dead. A
+// node would let these jobs wait an hour for another release, in vain. It does so because another release has run a
+// moment ago, or because the faults restart workers all the time.
 func (r *run) endUnreadable(ctx context.Context) error {
 	var delayed []jobKey
 	r.mu.Lock()

@@ -13,10 +13,11 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/process"
 )
 
-// While the load runs, the run kills, stops and freezes copies of the application, to show what happens to a job
-// whose work is half done. A fault hits only a copy that holds jobs, and only while another copy works (if there
-// are several). The run avoids crashing one job twice, because Kelpie would then treat that job as a suspect, which
-// may be the cause of the crashes. The fourth fault, Repeat, is in repeat.go.
+// While the user's load command enqueues jobs, a chaos run kills, stops and freezes copies of the user's
+// application, to show what happens to a job whose work is half done. These faults hit only a copy that holds jobs,
+// and only while another copy works (if there are several). The run avoids crashing one job twice, because Kelpie
+// would then suspect that job of causing the crashes, and treat it specially. The fourth fault, Repeat, is in
+// repeat.go.
 
 // fault is one kill, stop or freeze.
 type fault struct {
@@ -26,14 +27,14 @@ type fault struct {
 }
 
 const (
-	stopTimeout   = 40 * time.Second // from SIGTERM to SIGKILL; nodes and workers wait 25 s for their jobs
-	freezeTimeout = 45 * time.Second // for the lease to end; the longest default is 30 s
+	stopTimeout   = 40 * time.Second // the time from SIGTERM to SIGKILL; nodes and workers wait 25 s for their jobs
+	freezeTimeout = 45 * time.Second // the longest wait for a frozen copy's lease to end; the longest default is 30 s
 	rerunTimeout  = 5 * time.Second  // how long a freeze then waits for the new attempts
 	forever       = time.Duration(math.MaxInt64)
 )
 
-// beginFaults hits copies until end is called. Stops run in a loop of their own, so that they go on while the next
-// kill or freeze waits for the jobs that the last one has crashed.
+// beginFaults hits copies until the returned function is called. Stops run in a loop of their own, so that they go
+// on while the next kill or freeze waits for the jobs that the last one has crashed.
 func (r *run) beginFaults(ctx context.Context) (end func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var loops sync.WaitGroup
@@ -57,7 +58,7 @@ func (r *run) strike(ctx context.Context, names []string, random *rand.Rand) {
 	between := func(least, most time.Duration) time.Duration {
 		return least + time.Duration(random.Int64N(int64(most-least)))
 	}
-	var atRisk []*job // they were active at the last kill or freeze
+	var atRisk []*job // the jobs that were active at the last kill or freeze
 	for turn := 0; ctx.Err() == nil; turn++ {
 		name, age, first := names[turn%len(names)], between(100*time.Millisecond, 400*time.Millisecond), random.IntN(r.Count)
 		f, child, held := r.awaitVictim(ctx, name, age, first, atRisk)
@@ -82,9 +83,9 @@ func (r *run) strike(ctx context.Context, names []string, random *rand.Rand) {
 	}
 }
 
-// awaitVictim waits until a copy may be hit, and records the start of the fault. The search begins at the copy with
-// the index first. Jobs get the time age to run before the fault, so that their work is half done. It returns nil
-// if ctx has ended.
+// awaitVictim waits until a copy may be hit, and records the start of the fault. The search begins at the copy
+// whose index is "first". Jobs may run for the duration "age" before the fault, so that their work is half done. It
+// returns nil if ctx has ended.
 func (r *run) awaitVictim(ctx context.Context, name string, age time.Duration, first int, atRisk []*job) (f *fault, child *process.Child, held []*job) {
 	var busySince time.Time
 	r.await(ctx, forever, func() bool {
@@ -175,7 +176,7 @@ func (r *run) endFault(ctx context.Context, f *fault, child *process.Child) (atR
 	if f.name != Freeze {
 		r.await(ctx, forever, func() bool { return f.copy.child != child })
 	}
-	_ = r.readLogs(ctx) // follow reports an error
+	_ = r.readLogs(ctx) // the method follow reports such an error
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	f.ended, f.copy.fault = time.Now(), nil

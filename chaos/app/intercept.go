@@ -14,10 +14,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/logstore"
 )
 
-// The user's application tells the run nothing about itself, so the run learns what it needs from the commands that
-// pass through its proxies to Redis. They show which queues exist, when a copy has joined, and which sessions
-// belong to which copy. A proxy also sees each result before Redis does. That is the last moment to read the job
-// for the report, and the moment at which Repeat can make the job run again.
+// The user's application tells a chaos run nothing about itself, so the run learns what it needs from the commands
+// that pass through its proxies to Redis. They show which queues exist, when a copy of the application has joined,
+// and which sessions belong to which copy. A proxy also sees each result before Redis does. That is the last moment
+// to read the job for the report, and the moment at which the fault Repeat can make the job run again.
 
 // queueName names a queue in any namespace.
 type queueName struct{ prefix, name string }

@@ -14,10 +14,11 @@ import (
 	"github.com/kelpiehq/kelpie/queue/outbox"
 )
 
-// At the end of a run, the judge turns the attempts of each job into a verdict. The run fails if the user's check
-// failed, a job died or was lost, or the outbox has a bad row. The verdict is UNKNOWN if the run proves nothing,
-// for example because no fault made any job of some kind run again. Otherwise the run passes, and notes say what it
-// has not tested.
+// At the end of a chaos run of the user's application, the judge turns the attempts of each job into a verdict. The
+// run fails if the user's check command failed, a job was lost, or the outbox has a bad row. It also fails if a job
+// died, unless a fault or --allow-dead excuses that. The verdict is UNKNOWN if the run proves nothing, for example
+// because no fault made any job of some kind run again. Otherwise the run passes, and notes say what it has not
+// tested.
 
 // ending is what a run has left for the judge.
 type ending struct {
@@ -39,12 +40,12 @@ type tally struct {
 	kinds      map[string]*Kind
 	repeatable map[string]bool   // kinds with a completed job that may run twice
 	tested     map[string]bool   // kinds with a job that a fault has made run again
-	hits       map[string]int    // jobs by fault
+	hits       map[string]int    // by the name of a fault or another cause: how many jobs it has hit
 	completed  map[string]bool   // kinds with a completed job
 	ran        map[string]bool   // kinds with a job that has started
 	unstarted  map[string]bool   // kinds with a job that still waits for its first attempt
 	unserved   map[string]bool   // kinds with a job that a node had no handler for
-	died       map[string]deaths // by kind, without those that a fault excuses
+	died       map[string]deaths // the dead jobs by kind, without those that a fault excuses
 	left       map[leftJobs]int
 	lost       []string
 
@@ -53,8 +54,8 @@ type tally struct {
 
 // deaths counts the dead jobs of a kind.
 type deaths struct {
-	all, again int    // again counts those that died after a fault had made them run again
-	lastError  string // the error of a job counted in again, or else of any dead job
+	all, again int    // the field "again" counts those that died after a fault had made them run again
+	lastError  string // the error of a job that "again" counts, or else of any dead job
 
 	hasUnreadable bool // a job was given up as unreadable, in a run with two releases
 }
@@ -154,7 +155,7 @@ func (r *run) judgeJob(j job, t *tally, report *Report) {
 	hit, crashes := map[string]int{}, 0
 	for i, a := range j.attempts {
 		cause := r.cause(a)
-		if hit[cause] = 1; r.faultOf(a) == Stop { // also if the copy has finished the job
+		if hit[cause] = 1; r.faultOf(a) == Stop { // a stop counts as a hit even if the copy has finished the job
 			hit[Stop] = 1
 		}
 		if b.maxAttempts != 1 && r.log.pairs.Overlapped(j.forOverlap(), a.fence) {

@@ -17,10 +17,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/logstore"
 )
 
-// A run must know at each moment which jobs are active, which still wait, and how each attempt ended. It gets that
-// from the log of each queue, to which the scripts in Redis append every change of a job. The entries are replayed
-// on the model in the package life, which also notices a lost job or a result that counted twice. The faults, the
-// wait for the end of the run and the judge all read the state that is kept here.
+// A chaos run must know at each moment which jobs are active, which still wait, and how each attempt ended. It gets
+// that from the log of each queue, to which the scripts in Redis append every change of a job. The entries are
+// replayed on the model in the package life, which also notices a lost job or a result that counted twice. The
+// faults, the wait for the end of the run and the judge all read the state that is kept here.
 
 // readEvery is how often a run reads the logs.
 const readEvery = 25 * time.Millisecond
@@ -41,9 +41,9 @@ type job struct {
 	woken    int  // snoozes that the run has cut short
 	advanced bool // the run has cut its delay short
 
-	unreadable string // the error, if the run has given the job up: see endUnreadable
+	unreadable string // the error, if the run has cancelled the job because no running release can read it
 
-	// inspect sets these.
+	// The method inspect sets these fields.
 	body      *body // nil if it was never seen
 	lost      bool
 	lastError string
@@ -54,9 +54,9 @@ type attempt struct {
 	fence        int64
 	session      string
 	began, ended time.Time // ended is zero while it runs
-	verb         string    // the outcome of its result, or crashed
+	verb         string    // the letter of its outcome (a jobdata.Outcome), or "crashed"
 	refused      string    // if Repeat has refused its result or save: why the job ran again
-	waits        bool      // for a signal
+	waits        bool      // the attempt has begun a wait for a signal
 }
 
 // crashed is the verb of an attempt whose node or worker went silent or gave it up.
@@ -119,7 +119,8 @@ func (l *jobLog) apply(q *queueLog, e logstore.LogEntry) {
 		if delete(l.open, key); !j.state.Over() && j.state.Place != life.Nowhere {
 			l.open[key] = j
 		}
-		// Late jobs and jobs without a handler keep moving for ever, so their moves are no progress.
+		// Jobs that a schedule created after the load, and jobs without a handler, keep moving for ever. So their
+		// moves are no progress.
 		if !j.late && !(wasUnserved && j.state.Unserved) {
 			l.moved = e.At
 		}
@@ -159,8 +160,8 @@ func (j *job) isPending(soon time.Duration) bool {
 	return false
 }
 
-// unfinished returns the jobs that the run must still wait for. busy lists those that run or wait for their due
-// time, and waiting lists those that wait for a handler.
+// unfinished returns the jobs that the run must still wait for. The result "busy" lists those that run or wait for
+// their due time, and "waiting" lists those that wait for a worker or a handler.
 func (l *jobLog) unfinished(soon time.Duration) (busy, waiting []jobKey) {
 	for key, j := range l.open {
 		switch {
@@ -253,8 +254,8 @@ func byQueue(jobs []jobKey) map[*queueLog][]string {
 	return ids
 }
 
-// inspect returns a copy of all jobs for the judge. It also looks up each job that Redis must still have according
-// to the log, and marks the job as lost if it is missing.
+// inspect returns a copy of all jobs for the judge. It also looks up each unfinished or dead job, and marks the job
+// as lost if Redis does not have it.
 func (r *run) inspect(ctx context.Context) ([]job, error) {
 	err := r.readLogs(ctx)
 	r.mu.Lock()

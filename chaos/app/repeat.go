@@ -12,10 +12,11 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Kelpie delivers a job at least once, so a handler must tolerate a second run. Kills show that only for the few
-// jobs that they happen to hit. The fault Repeat shows it for jobs of every kind: just before a job's completion or
-// saved value reaches Redis, the run puts the job back into its queue. Redis then refuses the write as stale, and
-// the job runs again. With several copies, the run also overlaps attempts: two copies run the job at the same time
+// Kelpie delivers a job at least once, so a handler must tolerate a second run. In a chaos run of the user's
+// application, kills show that only for the few jobs that they happen to hit. The fault Repeat shows it for jobs of
+// every kind: just before a job's completion or saved value reaches Redis, the run puts the job back into its
+// queue. Redis then refuses the write as stale, and the job runs again. Jobs with only one attempt are left alone.
+// With several copies of the application, the run also overlaps attempts: two copies run the job at the same time
 // (see the package overlap).
 
 // Repeat aims at the first 100 jobs of each kind (repeatAll), and then at one job in 10 (repeatEvery). It overlaps
@@ -108,7 +109,7 @@ func (r *run) release(ctx context.Context, q *queueLog, ids, tokens []string) er
 		return err
 	}
 	var results []*jobrun.Result
-	for _, c := range slices.Backward(claims) { // backward, because each job goes before the one released last
+	for _, c := range slices.Backward(claims) { // backward, because each released job goes to the front of its queue
 		if r.log.runsStale(jobKey{q, c.ID}) {
 			results = append(results, c.Settle(Repeat, queue.Snooze(overlap.Longest)))
 		} else {

@@ -19,9 +19,9 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/report/page"
 )
 
-// The user reads the outcome of a run in the terminal, in report.html or, in CI, in report.json. All three are made
-// from one Report. Payloads, errors and output come from the user's application, so their control characters are
-// escaped before they reach a terminal or a page.
+// The user reads the outcome of a chaos run in the terminal, in report.html or, in CI, in report.json. All three
+// are made from one Report. Payloads, errors and output come from the user's application, so their control
+// characters are escaped before they reach a terminal or a page.
 
 // Report is the outcome of a run, and the content of report.json. In all its texts, characters
 // that cannot be printed are escaped as in Go.

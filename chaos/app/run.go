@@ -69,7 +69,7 @@ type Options struct {
 	Seed      uint64
 
 	Settle       time.Duration // the run waits for jobs due within this time, and makes later ones due
-	StartTimeout time.Duration // until all copies have joined
+	StartTimeout time.Duration // the longest wait until all copies have joined
 	Timeout      time.Duration // the limit for the load, for the jobs after it, and for the check
 
 	Dir     string // the folder of the report; it must not hold another run
@@ -84,7 +84,7 @@ type Options struct {
 type run struct {
 	Options
 	group *process.Group
-	rdb   *redis.Client // without a proxy
+	rdb   *redis.Client // a direct connection to Redis, without a proxy
 	abort context.CancelCauseFunc
 	work  sync.WaitGroup
 
@@ -270,7 +270,8 @@ func (r *run) note(format string, args ...any) {
 	}
 }
 
-// await reports whether done has become true within the limit. done runs under the lock.
+// await reports whether the function "done" has returned true within the limit. That function runs while r.mu is
+// locked.
 func (r *run) await(ctx context.Context, limit time.Duration, done func() bool) bool {
 	for began := time.Now(); ; {
 		r.mu.Lock()

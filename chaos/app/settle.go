@@ -14,15 +14,16 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// The user's check may run only when all jobs of the load have ended, and the application cannot say when that is.
-// So the run watches the logs until no job is pending and none has moved for 2 seconds. It cuts retries and snoozes
-// short, because their delays could last hours. If jobs wait that no copy runs, or new jobs keep coming, the wait
-// ends with an error that says so.
+// In a chaos run, the user's load command enqueues jobs, and the user's check command tests what their handlers
+// have done. The check may run only when all those jobs have ended, and the application cannot say when that is. So
+// the run watches the logs of the queues until no job is pending and none has moved for 2 seconds. It cuts retries
+// and snoozes short, because their delays could last hours. If jobs wait that no copy of the application runs, or
+// new jobs keep coming, the wait ends with an error that says so.
 
 const (
 	quiet       = 2 * time.Second  // no job may move for this long before a run ends: a frozen attempt may still write
 	minPatience = 10 * time.Second // the shortest wait for a job to move; enough to elect a new sweeper
-	mostWakes   = 3                // snoozes cut short for each job; a job may keep snoozing until a time of day
+	mostWakes   = 3                // the most snoozes that are cut short for one job, which may snooze until a time of day
 )
 
 // awaitJobs waits for the jobs of the load, and then runs its delayed jobs.
@@ -110,9 +111,9 @@ func (j *job) waitsFor() string {
 }
 
 // mustHurry reports whether the run cuts the delay of a job short, to see how the job ends. It does so for every
-// retry, and up to mostWakes times for a snooze that ends later than soon. A short snooze is also cut short if the
-// job has already spent an attempt. That may be a retry that a node puts off because it suspects an outage, and the
-// node would put it off again and again.
+// retry, and up to mostWakes times for a snooze that lasts longer than the duration "soon". A short snooze is also
+// cut short if the job has already spent an attempt. That may be a retry that a node puts off because it suspects
+// an outage, and the node would put it off again and again.
 func (j *job) mustHurry(soon time.Duration) bool {
 	mayLast := !j.isPending(soon) || j.state.Spent > 0
 	mustWake := j.waitsFor() == forSnooze && mayLast && j.woken < mostWakes
@@ -156,7 +157,8 @@ func (r *run) reschedule(ctx context.Context, q *queueLog, ids []string) error {
 	defer client.Close()
 	for _, id := range ids {
 		_, err := client.Reschedule(ctx, q.name, id, 0, time.Time{})
-		if err != nil && !errors.Is(err, queue.ErrWrongState) && !errors.Is(err, queue.ErrNoJob) { // else it has moved on
+		// these two errors mean that the job has started or ended meanwhile
+		if err != nil && !errors.Is(err, queue.ErrWrongState) && !errors.Is(err, queue.ErrNoJob) {
 			return err
 		}
 	}

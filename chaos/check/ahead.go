@@ -10,13 +10,16 @@ import (
 
 // A pull worker may prefetch jobs: it gets more jobs than it has free slots, and holds the extra jobs "ahead" until
 // a slot is free. Such a job counts as active although it has not started, so Kelpie must never prefetch a job that
-// this could harm, such as a job with only one attempt left. The rule "ahead" checks each job that a worker's ledger
-// records as prefetched, and that no job both ran and was given back. takenahead.go does the first check for nodes.
+// this could harm, such as a job with only one attempt left.
+//
+// In a chaos run, each worker records what it does in a file, its ledger. The rule "ahead" checks each job that a
+// ledger records as prefetched, and that no job both ran and was given back (result L in the log). takenahead.go
+// does the first check for nodes.
 
 // heldJob is a prefetched job that waited in a pull worker for a free slot.
 type heldJob struct {
 	history.Mark       // the ledger's line about its arrival
-	until        int64 // T at which it started or was given back, or never
+	until        int64 // when it started or was given back, by the test machine's clock; or the constant never
 }
 
 // checkAhead checks which jobs the pull workers prefetched, and that a worker never ran a job that it gave back.
@@ -80,7 +83,8 @@ func (j *judge) checkHeld(held map[*attempt]*heldJob) {
 	}
 }
 
-// checkMayWait checks that a job was allowed to be prefetched. limited says that its queue had a limit or a rate.
+// checkMayWait checks that a job was allowed to be prefetched. The argument "limited" says that its queue had a
+// limit or a rate.
 func (j *judge) checkMayWait(a *attempt, worker string, limited bool) {
 	j.checked(ahead, 1)
 	earlier := j.log.byJob[a.key][:slices.Index(j.log.byJob[a.key], a)]

@@ -15,10 +15,14 @@ import (
 
 // After the last fault of a chaos run, all jobs must end within a time limit. The run then takes a snapshot of
 // Redis (history.Final). The first half of this file checks that snapshot: each job is in exactly one state, and
-// the states and counters match the replay of the log. That catches a script which logs one thing and does another.
+// the states and counters match the replay of the log, in which Redis has recorded each state change. That catches
+// a script which logs one thing and does another.
 //
 // The second half measures two times for the report: how long the jobs of a killed node took to run again, and how
 // late delayed jobs started.
+//
+// Times are in µs: T by the clock of the test machine, and US by Redis's clock. An attempt that ends with the verb
+// "" was taken from a dead node, and one with the verb T from a silent pull worker.
 
 // checkFinalState checks the final contents of the queues for consistency, and compares them with
 // the log. It needs a run in which all jobs ended.
@@ -198,8 +202,8 @@ func (j *judge) measureRecovery() {
 	j.v.Recovery = buckets(took, 250)
 }
 
-// recovered measures the recovery after one kill. condemned is the time at which the killed session was declared
-// dead.
+// recovered measures the recovery after one kill. The argument "condemned" is the time at which the killed session
+// was declared dead.
 func (j *judge) recovered(b *fault, h history.FaultEvent, condemned int64) Recovery {
 	k := Recovery{
 		N: b.n, Kind: b.kind, Node: h.Target, Session: h.Session, T: h.T, Jobs: len(h.Held), Sweeper: h.Sweeper,
@@ -325,8 +329,8 @@ func (j *judge) recordQuantile(values []float64, measure string, share float64) 
 	j.v.Measures[measure] = values[min(max(i, 0), len(values)-1)]
 }
 
-// buckets builds a histogram of the values. The first bucket ends at first, and each further upper bound is twice
-// the previous one.
+// buckets builds a histogram of the values. The upper bound of the first bucket is the argument "first", and each
+// further upper bound is twice the previous one.
 func buckets(values []float64, first float64) []Bucket {
 	if len(values) == 0 {
 		return nil

@@ -20,13 +20,14 @@ import (
 //   - The handlers of all nodes fail. At least half of the nodes must keep working, and the retries must outlast
 //     the outage.
 //
-// misses.go defines when a job is "at risk", and when a node is "doubtful".
+// A job is "at risk" if it has crashed, or has failed and has one attempt left. A node is "doubtful" after two
+// crashes or ten errors in a row (misses.go counts that). A node is "sick" while a fault makes it fail or crash.
 
 // Times are in µs.
 const (
 	second         = int64(time.Second / time.Microsecond)
 	opensWithin    = 2 * second // a node has this long to react to its failures
-	joinsWithin    = second / 2 // from a new process reading its failures until it appears in the log
+	joinsWithin    = second / 2 // the time from a new process reading its failures until it appears in the log
 	longestPause   = 30 * second
 	recoversWithin = 5 * second  // after its last pause, a healed node runs several jobs at a time
 	namedWithin    = 20 * second // a node that is sick for this long must be named
@@ -34,7 +35,7 @@ const (
 	claimWindow   = 3 * second
 	pausingClaims = 4 // the most claims in a claimWindow by a node with an open breaker
 
-	deadInOutage = 5 // jobs that may die while the handlers of all nodes fail
+	deadInOutage = 5 // how many jobs may die while the handlers of all nodes fail
 )
 
 // checkBreakers checks the circuit breakers while handlers fail or a node keeps crashing. It needs a

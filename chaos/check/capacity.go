@@ -3,8 +3,9 @@ package check
 import "github.com/kelpiehq/kelpie/chaos/history"
 
 // A queue with a capacity refuses new jobs while it is full. A producer that gets this refusal may enqueue the job
-// again later, so the refused job must really not exist, or the work would be done twice. The judge therefore
-// compares the replies that producers got with the ledgers, in which handlers record each job that they ran.
+// again later, so the refused job must really not exist, or the work would be done twice. After a chaos run, the
+// judge therefore compares the replies that producers got with the ledgers, the files in which handlers record each
+// job that they ran.
 
 // checkRefused checks that no job ran although its producer was told that the queue is full. Whether the queue was
 // right to store or refuse a job is checked by the model in package life.

@@ -15,8 +15,9 @@ import (
 // The functions count the situation and not Kelpie's reaction. A build with a planted bug then reaches the same
 // count, and fails instead of being UNKNOWN.
 
-// countChance counts a move that meets a running attempt in a rare situation: the late result of an older attempt,
-// or the reclaim of a cancelled job from a dead node. It must be called before the move is applied.
+// countChance counts a move (a state change in the log) that meets a running attempt in a rare situation: the late
+// result of an older attempt, or the reclaim of a cancelled job from a dead node. It must be called before the move
+// is applied.
 func (j *judge) countChance(k key, m history.Move) {
 	attempts := j.log.byJob[k]
 	if len(attempts) == 0 || attempts[len(attempts)-1].end != nil {
@@ -50,8 +51,8 @@ func (f *flow) countChances(s history.FlowStep) {
 	}
 }
 
-// completedDuringLostLooks reports whether an attempt completed while a fault dropped the replies of flowlook.lua,
-// the script with which the sweeper looks at the jobs of flows.
+// completedDuringLostLooks reports whether an attempt completed (verb C) while a fault dropped the replies of
+// flowlook.lua, the script with which the sweeper looks at the jobs of flows.
 func (j *judge) completedDuringLostLooks(a *attempt) bool {
 	if a.end == nil || a.end.verb != "C" {
 		return false

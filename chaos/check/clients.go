@@ -11,10 +11,11 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/life"
 )
 
-// Producers and operators record each call to Kelpie and its reply. The judge compares these replies with the log
-// of what Redis really did. This is where Kelpie's main promise is checked: a job whose enqueue succeeded must be
-// in the log and must end (rule Lost). In the other direction, each job in the log must come from some call (rule
-// Phantom), and so must each cancel, retry or removal.
+// In a chaos run, producers and operators record each call to Kelpie and its reply. The judge compares these
+// replies with the log of what Redis really did, in which each state change of a job is called a move. This is
+// where Kelpie's main promise is checked: a job whose enqueue succeeded must be in the log and must end (rule
+// Lost). In the other direction, each job in the log must come from some call, schedule or flow (rule Phantom).
+// Outside flows, each cancel, retry or removal must come from a call too.
 //
 // Faults break calls halfway. A call without a reply has the phase Unknown: it may or may not have taken effect,
 // and the checks allow both.
@@ -25,7 +26,7 @@ const exists = "exists"
 // call is one call of a producer or an operator, merged from its two lines in the history.
 type call struct {
 	history.Op       // its first line, with the id if it is known
-	ended      int64 // T of the reply; never if there is none
+	ended      int64 // when the reply came, by the test machine's clock; the constant never if none came
 	phase      string
 	err        string
 }
@@ -65,7 +66,7 @@ func readCalls(h *history.History, f *faults) *calls {
 		}
 		one := c.byOp[name]
 		if one == nil {
-			continue // its first line was torn
+			continue // the line about the start of the call is damaged
 		}
 		one.phase, one.ended, one.err, one.State = op.Phase, op.T, op.Error, op.State
 		one.ID = cmp.Or(op.ID, one.ID)
@@ -188,7 +189,7 @@ var moved = map[string]string{
 	"remove": history.Remove, "purge": history.Remove,
 }
 
-// changing lists the moves that happen only on a client's request.
+// changing lists the moves that Kelpie makes only on request: for a client's call, or for a schedule or a flow.
 var changing = []string{history.Store, history.Reschedule, history.Revive, history.Cancel, history.Remove, history.Redo}
 
 // bounds is the least and the most times that an operation can have been applied to a job, judging by the replies

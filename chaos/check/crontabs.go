@@ -10,8 +10,10 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 )
 
-// This file judges crontabs as an operator would: did each tick run once, and was somebody told if it did not? It
-// reads only what the programs of the crontab have recorded, and the messages that have arrived.
+// After a chaos run, this file judges crontabs as an operator would: did each tick (scheduled time) run once, and
+// was somebody told if it did not? It does not ask Kelpie what ran. It reads what the programs of the crontab have
+// recorded, and the messages that Kelpie has sent to the operator. An all-clear is the message that a problem has
+// ended.
 //
 // Suppose that the entry dump on web1 fails at 01:00, and succeeds at 01:01. The tick 01:01 is fine. The tick 01:00
 // is fine only if a message names dump and web1. An all-clear for that message is fine from 01:01 on.
@@ -23,11 +25,12 @@ const crontabRule = "crontabs"
 const filesKey = "line:crontab"
 
 const (
-	// A gap under shortGap goes into the daily summary, so that a reboot wakes nobody. It is settled once its host
-	// has had time to report. The values come from the manual and not from Kelpie's code, which is what is judged.
+	// A gap is a series of ticks without a run. A gap under shortGap goes into the daily summary, so that a reboot
+	// wakes nobody. A gap is settled after settledWithin, when its host has had time to report. The values come
+	// from the manual and not from Kelpie's code, because that code is what is judged.
 	shortGap, settledWithin = 3 * time.Minute, 4 * time.Minute
-	// endSlop covers that a program records the end of its run in whole seconds, and that Kelpie learns of the end
-	// a moment later. It is in µs.
+	// endSlop is a tolerance in µs. A program records the end of its run in whole seconds, and Kelpie learns of the
+	// end a moment later.
 	endSlop = 2 * second
 )
 
@@ -41,7 +44,7 @@ func (s cronSeries) String() string {
 // alert is a message about a problem, with the time of the problem's all-clear.
 type alert struct {
 	evidence.Message
-	cleared int64 // never if no all-clear has come
+	cleared int64 // when the all-clear came; the constant never if none has come
 }
 
 // checkCrontabs checks the rule crontabs.

@@ -10,10 +10,11 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 )
 
-// Some bad things are allowed if a fault explains them: a killed node may be declared dead, and a Redis that was
-// set back may lose a job. So most checks of the judge ask a question about the faults of the run, such as "can a
-// fault have silenced this session?" or "can Redis have lost writes after this time?". The type faults answers
-// these questions from the recorded fault events.
+// In a chaos run, some bad things are allowed if a fault explains them: a killed node may be declared dead, and a
+// Redis that was set back may lose a job. So most checks of the judge ask a question about the faults of the run,
+// such as "can a fault have silenced this session?" or "can Redis have lost writes after this time?". The type
+// faults answers these questions from the recorded fault events. A "hit" is the event in which a fault strikes one
+// target. Times are in µs, by the clock of the test machine.
 //
 // The end of the file collects the counts for Coverage, which show whether enough happened in the run for a PASS to
 // mean anything.
@@ -43,7 +44,7 @@ type fault struct {
 	n          int
 	kind       string
 	plan       history.Fault
-	begin, end int64 // T; end is never if it is missing
+	begin, end int64 // if the history has no end of the fault, the field end is the constant never
 	heal       int64
 	hits       []history.FaultEvent
 	count      int
@@ -181,8 +182,8 @@ func (f *faults) lossWithin(from, to int64) *fault {
 // lossBefore reports whether Redis may have lost writes before t.
 func (f *faults) lossBefore(t int64) bool { return f.lossWithin(math.MinInt64/2, t) != nil }
 
-// during returns a fault that pick accepts and that was in effect at some time between from and to, or nil. A fault
-// stays in effect for aftermath after its end.
+// during returns a fault that the function "pick" accepts and that was in effect at some time between from and to,
+// or nil. A fault stays in effect for 5 s (aftermath) after its end.
 func (f *faults) during(from, to int64, pick func(*fault) bool) *fault {
 	for _, b := range f.all {
 		if b.begin <= to && (b.end == never || b.end+aftermath.Microseconds() >= from) && pick(b) {
@@ -192,15 +193,16 @@ func (f *faults) during(from, to int64, pick func(*fault) bool) *fault {
 	return nil
 }
 
-// harmsRedis and harmsLinks are filters for during. harmsRedis accepts faults of Redis and of whole machines, and
-// harmsLinks also accepts faults of the network.
+// harmsRedis and harmsLinks are filters for the method "during". harmsRedis accepts faults of Redis and of whole
+// machines, and harmsLinks also accepts faults of the network.
 func harmsRedis(b *fault) bool { return b.is(onRedis...) || b.onMachine() }
 
 func harmsLinks(b *fault) bool {
 	return harmsRedis(b) || b.is(onConnections...) || b.is(onCommands...) || b.is(onGossip...) || b.kind == "slow"
 }
 
-// countCoverage counts the events for Coverage, and records the measures that are counts.
+// countCoverage counts the events for Coverage, and records the measures that are counts. The letters are kinds of
+// results: R is a retry, E an expiry, and K a death by a crash or an interruption.
 func (j *judge) countCoverage() {
 	have := j.ofFaults()
 	maps.Copy(have, j.events)

@@ -13,9 +13,10 @@ import (
 // and faults interrupt it at any point. That must not make a flow hang, count a job twice, or pass incomplete
 // results to a later step.
 //
-// For the rule "flows", the judge works out from the graph and the handlers' ledgers which jobs each step must have.
-// It compares that with what Kelpie reports about the flow at the end, and with the log of each queue. steps.go
-// checks the order in which the steps started.
+// For the rule "flows", the judge of a chaos run works out which jobs each step must have. It uses the graph, and
+// the ledgers in which handlers record what they did. It compares the outcome with what Kelpie reports about the
+// flow at the end, and with the log of each queue, in which the verb C is a completion. steps.go checks the order
+// in which the steps started.
 
 // States of flows, steps and their jobs, and values of FlowStep.When.
 const (
@@ -191,7 +192,7 @@ func (f *flow) checkCounts(s history.FlowStep, jobs []history.FlowJob) {
 }
 
 // isUndoOfRetry reports whether s is an undo step of a flow that was retried. An undo step has "when: failed", or
-// needs the completion of another undo step. The step with "when: failed" must also satisfy fits.
+// needs the completion of another undo step. The function "fits" must also accept the step with "when: failed".
 //
 // Such steps need an exception: a retry opens their failed jobs again, but these jobs run only if the work before
 // them fails again.

@@ -19,13 +19,15 @@ import (
 // The judge replays each queue's log with its own small model of groups. At each claim it checks that the group was
 // allowed to start a job (rule "groups"), and that this job was the next in line (rule "order"). It also measures the
 // opposite mistake: for how long a group could have started a job and did not.
+//
+// The verbs of results in the log are C (completed), R (retry), D (dead), S (snoozed) and E (expired).
 
 // groupQueue replays the log of one queue, and tracks the state of its groups. Its times are µs of Redis's clock.
 type groupQueue struct {
 	*judge
 	name     string
 	step     history.Step // the log entry that is being replayed
-	us       int64        // its time
+	us       int64        // the time of that entry
 	groups   map[string]*group
 	jobs     map[string]*member
 	bucket   bucket // for the rate of the whole queue
@@ -45,7 +47,7 @@ type group struct {
 	bucket      bucket
 	active      int
 	waiting     []*member
-	head        *member // the ordered job that has the group to itself
+	head        *member // the ordered job that the other jobs of the group must wait for
 	since       int64   // since when mayStart has been true; 0: it is false
 	killed      int64   // when a node was killed whose slots the group has not yet used again
 }
@@ -161,7 +163,8 @@ func (q *groupQueue) job(id string) *member {
 	return q.jobs[id]
 }
 
-// identify checks that the log shows the same group and order for a job as the call that enqueued it.
+// identify checks that the log shows the same group and order for a job as the call that enqueued it. The log
+// writes S for the order strict, and K for skip-dead.
 func (q *groupQueue) identify(m history.Move) {
 	x, g := q.job(m.ID), q.group(cmp.Or(m.Key, jobdata.NoGroup))
 	order := map[string]jobdata.Order{"S": jobdata.OrderStrict, "K": jobdata.OrderSkipDead}[m.Verb]

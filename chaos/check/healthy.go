@@ -9,10 +9,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/lab/machines"
 )
 
-// In a soak test, healthy jobs share the cluster with troubles: nodes are killed, one pull worker fails or crashes
-// on each job, one tenant's jobs always fail, and jobs without a worker pile up. The rule "healthy" checks that the
-// healthy jobs do not suffer from that. A job with at least three attempts must not die from crashes alone. A due
-// job must start within 5 s, unless a pause, a limit, its group or busy workers give it a reason to wait.
+// In a soak test, which is a long chaos run, healthy jobs share the cluster with troubles: nodes are killed, one
+// "sick" pull worker fails or crashes on each job, one tenant's jobs always fail, and jobs without a worker pile
+// up. The rule "healthy" checks that the healthy jobs do not suffer from that. A job with at least three attempts
+// must not die from crashes alone. A due job must start within 5 s, unless a pause, a limit, its group or busy
+// workers give it a reason to wait.
 
 const (
 	healthy = "healthy" // the name of the rule
@@ -22,7 +23,8 @@ const (
 	mostLate      = 5 * second
 	measureUnheld = "unheld_late_max_ms"
 
-	longestMove = 15 * second // for moving a whole queue; usually enough even if the sweeper must finish the move
+	// the time limit for moving a whole queue; usually enough even if the sweeper must finish the move
+	longestMove = 15 * second
 )
 
 // checkHealthy checks that the troubles of a soak have neither killed nor held up a healthy job.
@@ -55,9 +57,9 @@ func (j *judge) checkUnharmed(k key) {
 	}
 }
 
-// wasHeld reports whether busy workers, a pause, a limit or a group may have kept a job waiting between since (by
-// Redis's clock) and its claim. Every job in a queue with groups counts as held, because groups.go judges those
-// waits.
+// wasHeld reports whether busy workers, a pause, a limit or a group may have kept a job waiting between the time
+// "since" (by Redis's clock) and its claim. Every job in a queue with groups counts as held, because groups.go
+// judges those waits.
 func (j *judge) wasHeld(a *attempt, since int64) bool {
 	return !j.slots.free(since, a.us) || j.log.held(a.queue, since, a.us) || j.h.Run.Settings.Work.HasGroups(a.queue)
 }

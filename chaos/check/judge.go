@@ -1,6 +1,6 @@
-// Package check judges a chaos run: a test that injects faults into a running cluster. It reads only
-// the history that the run recorded (see package history). The same history always gets the same
-// verdict. Each part of the history answers one question:
+// Package check judges a chaos run: a test that injects faults into a running cluster. It reads only the history
+// that the run recorded (see package history), so a run can be judged again later. Each part of the history answers
+// one question:
 //
 //	log of the queues    Did a queue make a state change that the model life.Space forbids?
 //	ledgers of handlers  Which handlers ran, where, under which claim and with which payload?
@@ -134,7 +134,7 @@ type judge struct {
 	slots  *slotUse
 	events map[string]int // the counts for Coverage that the checks have collected
 
-	minutes map[minuteOf]bool // see countMinute
+	minutes map[minuteOf]bool // the events that were already counted for a minute of the run
 	pauses  []workPause       // the longest pause of all work in each fault of a single machine
 }
 

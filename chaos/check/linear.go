@@ -12,10 +12,10 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/life"
 )
 
-// Several clients may enqueue, cancel, retry and remove the same job at the same time. Their replies must be
-// consistent: there must be one order of the calls, each placed between its start and its reply, in which every
-// reply is right. (That property is called linearizability.) For example, once a cancel has answered "the job has
-// ended", a later reschedule must not succeed.
+// In a chaos run, several clients may enqueue, cancel, retry ("revive") and remove the same job at the same time.
+// Their replies must be consistent: there must be one order of the calls, each placed between its start and its
+// reply, in which every reply is right. (That property is called linearizability.) For example, once a cancel has
+// answered "the job has ended", a later reschedule must not succeed.
 //
 // The library porcupine searches for such an order, with the small model of a job that is defined here. Clients do
 // not see when a job runs or ends. So the model's state is the set of states that the job may be in, and each reply
@@ -26,7 +26,7 @@ const (
 	absent  = 1 << iota // never stored
 	living              // waiting, delayed or active
 	marked              // active, and must end as cancelled
-	dead                //
+	dead                // failed for good
 	ended               // completed or cancelled, and Redis still knows the id
 	unknown             // it ended and was forgotten
 )
@@ -45,12 +45,12 @@ type event struct {
 // the job.
 type traits struct {
 	quick   bool // its id may be forgotten as soon as it ends
-	removed bool // by an operator or its producer
+	removed bool // an operator or its producer has removed it
 	revived bool // a bulk operation has retried it
 }
 
-// silent returns the set may, plus the states that the job can reach from there without a client's call for this
-// job.
+// silent returns the set of states "may", plus the states that the job can reach from there without a client's call
+// for this job.
 func silent(may int, t traits) int {
 	if may&living != 0 {
 		may |= dead | ended

@@ -34,8 +34,8 @@ const sickRule = "sick"
 
 func (b *fault) onMachine() bool { return strings.HasPrefix(b.kind, "machine-") }
 
-// machineFailedBefore reports whether a fault of a machine was in effect during the last us microseconds before a
-// step. Such a fault may have stopped all work.
+// machineFailedBefore reports whether a fault of a machine was in effect shortly before a step of the log. The
+// argument "us" is the length of that period in µs. Such a fault may have stopped all work.
 func (j *judge) machineFailedBefore(s history.Step, us int64) bool {
 	return j.faults.during(j.at(s)-us, j.at(s), (*fault).onMachine) != nil
 }
@@ -46,7 +46,7 @@ func (j *judge) checkMachines() {
 		return
 	}
 	for _, s := range j.h.Steps {
-		if s.Back { // the recorder gets only confirmed replies
+		if s.Back { // the recorder of the log reads only confirmed entries, so none may vanish
 			j.violated(Lost, "the log of %s was confirmed beyond entry %d, and went back to it", s.Queue, s.Index)
 		}
 	}

@@ -7,17 +7,20 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 )
 
-// A node that keeps failing leaves jobs at risk to healthier nodes. The judge must know when that is required
-// (breaker.go), and when it excuses a job that starts out of order (groups.go). This file works both out from the
-// log. It does not use Kelpie's own code for these rules (package blame), so that a mistake there is not repeated
-// here.
+// A node that keeps failing leaves jobs at risk to healthier nodes. The judge of a chaos run must know when that is
+// required (breaker.go), and when it excuses a job that starts out of order (groups.go). This file works both out
+// from the log of state changes. It does not use Kelpie's own code for these rules (package blame), so that a
+// mistake there is not repeated here.
 //
 // A "miss" is an attempt that failed or crashed. A job is "at risk" if it has crashed, or has failed and has one
 // attempt left. A node collects points for its misses, and a completed job resets them. For example, two crashes or
 // ten errors in a row give 10 points, which make the node "doubtful".
+//
+// The verb of an attempt says how it ended: C completed, R failed and is retried, D failed for good. The crashes are
+// "" (its node died), T (its pull worker fell silent) and K (like T or an interruption, with no attempt left).
 
 const (
-	crashPoints  = 5  // for a crash or a timeout; an error gives 1 point
+	crashPoints  = 5  // the points for a crash or a timeout; an error gives 1 point
 	doubtfulFrom = 10 // points from which a node leaves every job at risk
 	failingFrom  = 3  // points from which a node may leave any last attempt
 	keptMisses   = 10 // how many misses a job's record stores
@@ -99,8 +102,8 @@ func (j *judge) outcomesOf(node string, untilUS int64) (all []outcome) {
 }
 
 // pointsOf returns the most points that a node had at any time between fromUS and untilUS. The death of a session
-// counts once, however many jobs it held. If like is not nil, only crashes and the jobs with the same kind as like
-// are counted.
+// counts once, however many jobs it held. If the argument "like" names a job, only crashes and the jobs of the same
+// kind are counted.
 func (j *judge) pointsOf(node string, like *key, fromUS, untilUS int64) (most int) {
 	points, died := 0, map[string]bool{}
 	for _, a := range j.outcomesOf(node, untilUS) {
@@ -131,7 +134,7 @@ func (j *judge) isOfMany(k key) bool {
 }
 
 // mayShareARow reports whether a session has completed no job yet, and at least two sessions have died. Kelpie may
-// then count their crashes against the new session, as if they were one row of failures.
+// then count their crashes against the new session, as if that session had crashed several times in a row.
 func (j *judge) mayShareARow(session string, us int64) bool {
 	died := map[string]bool{}
 	for _, a := range j.log.attempts {

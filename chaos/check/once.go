@@ -8,9 +8,10 @@ import (
 )
 
 // A user gives a job only one attempt if running it twice would be worse than not running it, as with a payment.
-// Kelpie then promises that no crash or stop of a node starts the job again. The rule "once" checks that promise
-// against the ledgers, in which handlers record each start. A second start is allowed only if somebody asked for it
-// (by a snooze, a pull worker's release, or an operator's retry), or if Redis lost writes.
+// Kelpie then promises that no crash or stop of a node starts the job again. After a chaos run, the rule "once"
+// checks that promise against the ledgers, the files in which handlers record each start. A second start is allowed
+// only if somebody asked for it (by a snooze, a pull worker's release, or an operator's retry), or if Redis lost
+// writes.
 
 // checkOnce checks that a job with one attempt starts at most once.
 func (j *judge) checkOnce() {
@@ -33,8 +34,9 @@ func (j *judge) checkOnce() {
 	}
 }
 
-// mayStartAgain reports whether a job with one attempt was allowed to start the run next after the run first. The
-// claim of next must not be older than the claim of first.
+// mayStartAgain reports whether a job with one attempt was allowed to start the run "next" after the run "first".
+// The claim of "next" must not be older than the claim of "first". In the log, the verb L is a release and S a
+// snooze.
 func (j *judge) mayStartAgain(first, next *run) bool {
 	a := first.claim
 	from := min(first.T, next.T, j.at(history.Step{US: a.us, T: first.T}))

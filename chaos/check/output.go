@@ -15,7 +15,7 @@ import (
 // followed is the name of the rule for the output of jobs. The rule assumes that no dead job is retried.
 const followed = "output"
 
-// checkOutputs compares what each reader had in the end with the text of the last attempt.
+// checkOutputs compares the text that each reader (a "follower") had in the end with the text of the last attempt.
 func (j *judge) checkOutputs() {
 	for _, got := range j.h.Followed {
 		k := key{got.Queue, got.ID}

@@ -15,8 +15,9 @@ import (
 //   - A lease expires only if a fault explains it.
 //   - A durable lease survives the end of the node that granted it.
 
-// verbsOf maps the outcome that a pull worker sends to the verbs that the log may show for it. history.Move
-// explains the letters.
+// verbsOf maps the outcome that a pull worker sends to the verbs that the log may show for it: C completed, R
+// retry, D dead, S snoozed and L released. Further verbs are X (cancelled), T and K (see leaseExpired), and "" if
+// the job was taken from a dead node.
 var verbsOf = map[string][]string{
 	"completed": {"C"}, "failed": {"R", "D"}, "dead": {"D"}, "snoozed": {"S"}, "released": {"L"},
 }
@@ -132,8 +133,8 @@ func (j *judge) checkDurable() {
 	}
 }
 
-// causeOfSilence returns the fault that explains why a pull worker lost its job, with a sentence about it. worker
-// is "" if no ledger mentions the attempt. A fault of any worker then explains the loss.
+// causeOfSilence returns the fault that explains why a pull worker lost its job, with a sentence about it. The
+// argument "worker" is "" if no worker has recorded the attempt. A fault of any worker then explains the loss.
 func (j *judge) causeOfSilence(a *attempt, worker string) (string, *fault) {
 	from, to := j.at(history.Step{US: a.us}), j.at(history.Step{US: a.end.us, T: never})
 	for _, b := range slices.Backward(j.faults.all) {

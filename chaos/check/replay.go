@@ -8,13 +8,15 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/life"
 )
 
-// The judge begins by reading the logs in which Redis recorded every state change. It passes each log entry (a
-// "step") to the model in package life, which reports forbidden changes (or "moves"). In the same pass it builds
-// the indexes that all other checks use: each attempt of each job and how it ended, when each session began and
-// ended, and so on.
+// The judge of a chaos run begins by reading the logs in which Redis recorded every state change. It passes each
+// log entry (a "step") to the model in package life, which reports forbidden changes (or "moves"). In the same pass
+// it builds the indexes that the other checks use: each attempt of each job and how it ended, when each session
+// began and ended, and so on.
 //
 // A fault can make Redis lose the end of a log. The replay then keeps the lost attempts and marks them as lost,
 // because their handlers have really run.
+//
+// Times are in µs. T is a time by the clock of the test machine, and US a time by Redis's clock.
 
 // key identifies a job across all queues.
 type key struct{ queue, id string }
@@ -38,8 +40,9 @@ type attempt struct {
 	undone  *ending // an end that Redis lost
 }
 
-// ending is how an attempt ended. verb is the letter of its result (see history.Move), or "" if the job was
-// reclaimed from a dead session.
+// ending is how an attempt ended. The field verb is "" if the job was reclaimed from a dead session. Otherwise it
+// is the letter of the result, such as C (completed), E (expired), or T and K (a lease expired). history.Move lists
+// all letters.
 type ending struct {
 	verb, to string
 	us       int64
@@ -53,7 +56,7 @@ type stored struct {
 	seen bool  // the log showed an enqueue, even if Redis lost it later
 	bare bool  // a script found the id without a stored job
 
-	hasArrived bool // from another queue
+	hasArrived bool // the job was moved here from another queue
 }
 
 // token identifies a claim by job, fence and session. A Redis that has lost writes may give out the same token
@@ -251,7 +254,7 @@ func (r *replay) apply(s history.Step, m history.Move, t int64) {
 	}
 }
 
-// change records a move that happens only on a client's request.
+// change records a move that Kelpie makes only on request, such as a cancel or a retry.
 func (r *replay) change(s history.Step, what string, k key, t int64) {
 	r.changes[what][k]++
 	r.when[what][k] = append(r.when[what][k], t)

@@ -7,7 +7,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 )
 
-// A node that has just started knows little, and that matters to the judge in two places.
+// A node that has just started knows little, and that matters to the judge of a chaos run in two places.
 //
 // A new sweeper that never met a dead node must wait a whole lease before it takes over that node's jobs.
 // recoveryBegins keeps that wait out of the measured recovery time.
@@ -18,7 +18,7 @@ import (
 // term is the time in which a session is the sweeper.
 type term struct {
 	session string
-	t       int64 // T at which the term began
+	t       int64 // when the term began, in µs by the clock of the test machine
 }
 
 // meeting is how long, in µs, two nodes must have run at the same time until they are sure to know each other.

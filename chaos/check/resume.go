@@ -39,8 +39,9 @@ func (l savedLog) has(a *attempt, cursor int) bool {
 	return slices.ContainsFunc(l.saves[a], func(m history.Move) bool { return isCursor(m.Sum, cursor) })
 }
 
-// checkResume compares the loads, items and saves in the handlers' ledgers with the log. It assumes that Redis
-// loses no writes in the run. The model in package life checks that each save came from the job's current attempt.
+// checkResume compares the loads, items and saves that the handlers have recorded in their ledger files with the
+// log of Redis. It assumes that Redis loses no writes in the run. The model in package life checks that each save
+// came from the job's current attempt.
 func (j *judge) checkResume() {
 	if j.h.Run.Settings.Work.Resume == (history.ResumeWork{}) || j.h.Final == nil {
 		return
@@ -122,7 +123,7 @@ func (j *judge) checkItems(items map[key]int, done map[key]map[int]int) {
 
 // checkUnsaved checks the items that an attempt did without saving them, which the next attempt must repeat. There
 // may be one such item, and only if the job was taken away from the attempt. Another rule checks that a fault
-// explains why the job was taken.
+// explains why the job was taken. The verb L is a release, and "" means that the job was taken from a dead node.
 func (j *judge) checkUnsaved(log savedLog, unsaved map[*attempt]int) {
 	for _, r := range j.runs.all {
 		a := r.claim

@@ -10,17 +10,21 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 )
 
-// The log shows what Redis handed out, but not which handlers really ran. For that, each process writes a ledger
-// with the start and the end of every handler. In this file, a "run" is one such execution of a handler.
+// In a chaos run, the log of each queue shows what Redis handed out, but not which handlers really ran. For that,
+// each process writes a ledger, a file with the start and the end of every handler. In this file, a "run" is one
+// such execution of a handler.
 //
 // The judge matches each run to its claim in the log, and to the call that enqueued its job. It checks the payload
 // and the attempt number, and that no process ran more handlers than it has workers. Then it looks for duplicates.
 // Kelpie may run a job again after a crash, so a duplicate is a violation only if no fault explains it.
+//
+// The verb of an attempt says how it ended: C completed, R retry, D dead, S snoozed, L released, U no handler,
+// X cancelled, K dead after a crash or an interruption, and "" taken from a dead node.
 
 // run is one run of a handler.
 type run struct {
 	history.Mark       // the ledger's line for its start
-	ended        int64 // T; 0: the ledger has no end
+	ended        int64 // when it ended, by the test machine's clock; 0 if the ledger has no end
 	outcome      string
 	cause        string
 	claim        *attempt // nil: not in the log
@@ -309,7 +313,7 @@ func claimedLater(a, b *run) bool {
 }
 
 // ended reports whether the attempt of r ended in a way that calls for another run, such as a failure or a snooze.
-// The run next is then no duplicate.
+// The run "next" is then no duplicate.
 func (j *judge) ended(r, next *run) bool {
 	a := r.claim
 	if a == nil {
@@ -320,7 +324,7 @@ func (j *judge) ended(r, next *run) bool {
 		if j.faults.lossWithin(min(r.T, next.T), max(r.T, next.T)) != nil {
 			return false
 		}
-		end = cmp.Or(a.undone, a.end) // Redis lost it later or never
+		end = cmp.Or(a.undone, a.end) // Redis has lost this end only after both runs had started, or not at all
 	}
 	switch {
 	case end == nil:

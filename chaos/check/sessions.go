@@ -12,9 +12,9 @@ import (
 )
 
 // A session is one life of a node. If the sweeper declares a session dead, the session's jobs run again elsewhere,
-// so a false verdict causes duplicate runs. The first part of this file checks that a fault explains each dead
-// session, that a node which got SIGTERM handed its jobs back, that a Redis without free memory still stored
-// results, and that queues obeyed only properly elected sweepers.
+// so a live session that is declared dead causes duplicate runs. The first part of this file checks a chaos run for
+// four things: that a fault explains each dead session, that a node which got SIGTERM handed its jobs back, that a
+// Redis without free memory still stored results, and that queues obeyed only properly elected sweepers.
 //
 // The second part works out when the cluster had no free worker slot. The measures of lateness and recovery need
 // that, because a job that waits for a busy worker is not late by Kelpie's fault.
@@ -125,9 +125,9 @@ func (j *judge) checkFullRedis() {
 	}
 }
 
-// unsettled counts the handlers that ended in a period, apart from its last 2 s. stuck is how many of their results
-// Redis had not stored by the end of the period. The caller allows a tenth of them, because a few may be late on a
-// busy machine.
+// unsettled counts the handlers that ended in a period, apart from its last 2 s. The result "stuck" is how many of
+// their results Redis had not stored by the end of the period. The caller allows a tenth of them, because a few may
+// be late on a busy machine.
 func (j *judge) unsettled(from, to int64) (ended, stuck int) {
 	for _, r := range j.runs.all {
 		// Leave time before the end for the result to be stored.

@@ -6,13 +6,13 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 )
 
-// On a Redis Cluster, the queues are spread over several masters (shards), and that gives the judge two more tasks.
-// Each master stamps its log with its own clock, so times must be translated before two logs can be compared. And a
-// fault of one shard must not disturb the queues on the other shards, so the judge measures whether they kept
-// working.
+// On a Redis Cluster, the queues are spread over several masters (shards), and that gives the judge of a chaos run
+// two more tasks. Each master stamps its log of state changes with its own clock, so times must be translated
+// before two logs can be compared. And a fault of one shard must not disturb the queues on the other shards, so the
+// judge measures whether they kept working.
 
-// onOneClock translates the times of a step from the clock of its queue's master to the reference clock, which
-// belongs to the master that stores the sessions.
+// onOneClock translates the times of a step (a log entry) from the clock of its queue's master to the reference
+// clock, which belongs to the master that stores the sessions.
 func (j *judge) onOneClock(s history.Step) history.Step {
 	ahead := j.h.Run.ClocksAhead[s.Queue]
 	if ahead == 0 {

@@ -18,7 +18,7 @@ type wait struct {
 	deadline int64  // ms; 0: the wait has not begun
 	outcome  string // history.Came, history.TimedOut or ""
 	snoozed  bool
-	since    int64 // US since which the job is delayed despite its signal; otherwise 0
+	since    int64 // since when the job is delayed despite its signal, in µs of Redis's clock; otherwise 0
 }
 
 // checkSignals checks the waits in the log, and compares them with what handlers and senders were told.
@@ -55,7 +55,8 @@ func (j *judge) checkSignals() {
 	}
 }
 
-// followWait applies a move to the wait of its job.
+// followWait applies a move (a state change in the log) to the wait of its job. A result with the verb S is a
+// snooze.
 func (j *judge) followWait(k key, w wait, s history.Step, m history.Move) wait {
 	switch {
 	case m.What == history.Wait && w.deadline == 0:

@@ -10,9 +10,9 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// A soak test keeps several features busy for its whole length, in addition to ordinary jobs. Two of them are
-// judged here: an agent ("kelpie cron") that runs the lines of a crontab each minute, and a replica with a slower
-// disk that must keep up with its master.
+// A soak test is a long chaos run. It keeps several features busy for its whole length, in addition to ordinary
+// jobs. Two of them are judged here: an agent ("kelpie cron") that runs the lines of a crontab each minute, and a
+// replica with a slower disk that must keep up with its master.
 //
 // A feature that stopped after the first minute would hide its leaks. So the judge also counts the minutes in which
 // each feature was used, and too few make the verdict UNKNOWN.

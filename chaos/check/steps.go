@@ -8,9 +8,9 @@ import (
 )
 
 // In a flow, a step must not start before the steps that it waits for have ended as its "when" requires: completed,
-// failed, or ended in any way. The rule "steps" checks that at the start of each step's first job. It uses only the
-// handlers' ledgers and the log, and not Kelpie's own record of the flow, because a bug could make that record
-// wrong too.
+// failed, or ended in any way. After a chaos run, the rule "steps" checks that at the start of each step's first
+// job. It relies on what the handlers have recorded and on the log of each queue. It does not use Kelpie's own
+// record of the flow, because a bug could make that record wrong too.
 //
 // The functions ask what may have been true at a time t, and answer yes if the history leaves it open. So a
 // violation is reported only if it is certain.
@@ -54,12 +54,12 @@ func (f *flow) maySkip(s history.FlowStep, t int64) bool {
 	return s.When == failed || s.When == completed && slices.ContainsFunc(s.After, spoils)
 }
 
-// allBefore reports whether ok holds for each step that s waits for.
+// allBefore reports whether the function ok accepts each step that s waits for.
 func (f *flow) allBefore(s history.FlowStep, ok func(history.FlowStep) bool) bool {
 	return !slices.ContainsFunc(s.After, func(name string) bool { return !ok(f.steps[name]) })
 }
 
-// anyBefore reports whether ok holds for any step that s waits for, directly or indirectly.
+// anyBefore reports whether the function ok accepts any step that s waits for, directly or indirectly.
 func (f *flow) anyBefore(s history.FlowStep, ok func(history.FlowStep) bool) bool {
 	return slices.ContainsFunc(s.After, func(name string) bool { return ok(f.steps[name]) || f.anyBefore(f.steps[name], ok) })
 }

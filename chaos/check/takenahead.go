@@ -10,9 +10,9 @@ import (
 // network (--delays) make nodes do that. Such a job counts as active although it has not started, which could harm
 // a job with only one attempt left, a group or an earlier crash. Those jobs must never be prefetched.
 //
-// Neither the log nor a node's ledger says which jobs were prefetched, so the judge infers that from the times at
-// which handlers started. It also measures how many jobs run again after each kill. ahead.go covers the prefetch of
-// pull workers.
+// Neither the log of a queue nor a node's own record of its handlers says which jobs were prefetched, so the judge
+// infers that from the times at which handlers started. It also measures how many jobs run again after each kill.
+// ahead.go covers the prefetch of pull workers.
 
 // mostClaims returns how many jobs a node may claim in one call to Redis.
 func mostClaims(s history.Settings) int {

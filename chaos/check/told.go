@@ -11,8 +11,10 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 )
 
-// This file judges "kelpie top". It finds the troubles of a run in the log, the ledgers and the faults, and knows none
-// of Kelpie's rules for problems.
+// When work stands still, "kelpie top" must show the operator a problem, and in a healthy cluster it must show
+// none. A chaos run calls that command regularly, and each call is a "look". The judge finds the troubles of the
+// run by itself, from the log of each queue, the records of the handlers and the faults. It knows none of Kelpie's
+// rules for problems, so that a mistake in these rules is not repeated here.
 //
 // Suppose that all nodes are killed at 02:00:00, and that a job is enqueued at 02:00:10. From 02:02:10 on the queue
 // stands still. Each look from 02:03:10 on must have a problem that names the queue, until a job starts there.
@@ -21,9 +23,9 @@ const (
 	toldRule  = "told"
 	quietRule = "quiet"
 
-	toldWithin   = 60 * second  // from the start of a trouble
-	stalledAfter = 120 * second // of a due job's wait, beside no progress of its queue
-	failingAfter = 60 * second  // from the first error after the last success
+	toldWithin   = 60 * second  // a trouble must be shown this long after its start
+	stalledAfter = 120 * second // a queue stands still if a due job waits this long without any progress
+	failingAfter = 60 * second  // a kind is failing after this long with errors and no success
 	manyErrors   = 10
 
 	// endsSooner is how long before the end of a trouble its problem may end. For example, a node shows as resumed
@@ -34,12 +36,12 @@ const (
 // trouble is a time in which work was not done.
 type trouble struct {
 	event    string // its name in Coverage
-	what     string // for a violation
-	from, to int64  // T
+	what     string // its description in the text of a violation
+	from, to int64  // in µs, by the clock of the test machine
 	isNamed  func(evidence.Problem) bool
 }
 
-// checkTold checks that each look during a trouble has a problem about it. A look that has failed counts as told,
+// checkTold checks that each look during a trouble has a problem about it. A look that has failed is accepted,
 // because the command then says that Redis cannot be read.
 func (j *judge) checkTold() {
 	if len(j.h.Looks) == 0 {

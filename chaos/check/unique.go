@@ -8,9 +8,10 @@ import (
 )
 
 // An enqueue with a unique key has three possible outcomes: it stores a new job, it is refused because another job
-// holds the key, or it replaces the content of that job. The model in package life checks from the log that each
-// key has one owner at a time. The checks here add the producers' view: each reply must agree with the log, a
-// replaced job must not run with its old payload, and no key may be left in Redis at the end.
+// holds the key, or it replaces the content of that job. After a chaos run, the model in package life checks from
+// the log of state changes that each key has one owner at a time. The checks here add the producers' view: each
+// reply must agree with the log, a replaced job must not run with its old payload, and no key may be left in Redis
+// at the end.
 
 // keyUse is what the log says about the unique key of one job. It includes log entries that Redis lost.
 type keyUse struct {
@@ -42,7 +43,7 @@ func (c *call) classify(f *faults) {
 	}
 }
 
-// mayReplace reports whether c may have replaced the job that the call other enqueued.
+// mayReplace reports whether c may have replaced the job that the call "other" enqueued.
 func (c *call) mayReplace(other *call) bool {
 	return c.could() && c.Unique != "" && c.Unique == other.Unique && c.OnDuplicate != history.Refuse
 }

@@ -5,10 +5,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/lab/machines"
 )
 
-// The judge's answer is more than PASS or FAIL. A Verdict also says which rules (invariants) were broken and how,
-// whether enough happened for the run to prove anything (coverage), and how quickly the cluster recovered
-// (measures). Package report shows all this to people, and scenarios use the names below to require events and to
-// limit measures.
+// The judge's answer about a chaos run is more than PASS or FAIL. A Verdict also says which rules (invariants) were
+// broken and how, whether enough happened for the run to prove anything (coverage), and how quickly the cluster
+// recovered (measures). Package report shows all this to people, and scenarios use the names below to require
+// events and to limit measures.
 
 // Verdicts of the run and of each invariant. Unknown means that the history proves neither Pass nor
 // Fail: too little happened, or the test set-up was broken.
@@ -63,7 +63,7 @@ type Bar struct {
 	Measure string  `json:"measure"`
 	Most    float64 `json:"most"`
 	Have    float64 `json:"have"`
-	Verdict string  `json:"verdict"` // UNKNOWN: it could not be measured
+	Verdict string  `json:"verdict"` // UNKNOWN: it was not measured, or the test computer stalled
 	Why     string  `json:"why,omitempty"`
 }
 
@@ -336,8 +336,8 @@ const (
 	LossWindow        = "loss_window_ms"          // age of the oldest accepted job that Redis lost, at the time of the loss
 	TickStoredP99     = "tick_stored_p99_ms"      // from a tick until its job was stored, by Redis's clock
 	TickLateP50       = "tick_late_p50_ms"        // from a tick until its job was claimed
-	TickLateP99       = "tick_late_p99_ms"        //
-	TickLateMax       = "tick_late_max_ms"        //
+	TickLateP99       = "tick_late_p99_ms"        // likewise
+	TickLateMax       = "tick_late_max_ms"        // likewise
 	itemsRepeated     = "items_repeated"          // work items done again, in jobs that save after each item
 
 	// Measures of the queues on the healthy shards of a Redis Cluster, during the fault of another shard.
