@@ -12,9 +12,9 @@ import (
 )
 
 // When work stands still, "kelpie top" must show the operator a problem, and in a healthy cluster it must show
-// none. A chaos run calls that command regularly, and each call is a "look". The judge finds the troubles of the
-// run by itself, from the log of each queue, the records of the handlers and the faults. It knows none of Kelpie's
-// rules for problems, so that a mistake in these rules is not repeated here.
+// none. A long or calm chaos run calls that command every 5 s, and each call is a "look". The judge finds the
+// troubles of the run by itself, from the log of each queue, the records of the handlers and the faults. It knows
+// none of Kelpie's rules for problems, so that a mistake in these rules is not repeated here.
 //
 // Suppose that all nodes are killed at 02:00:00, and that a job is enqueued at 02:00:10. From 02:02:10 on the queue
 // stands still. Each look from 02:03:10 on must have a problem that names the queue, until a job starts there.
