@@ -274,8 +274,8 @@ func (r *run) inspect(ctx context.Context) ([]job, error) {
 		}
 		tries, untried := r.rdb.HGetAll(ctx, q.store.Key(q.name, "tries")).Result()
 		for id, text := range tries {
-			if all := jobdata.ParseHistory(text).Failures(); len(all) > 0 {
-				lastErrors[jobKey{q, id}] = all[len(all)-1].Error
+			if last, ok := jobdata.ParseHistory(text).LastFailure(); ok {
+				lastErrors[jobKey{q, id}] = last.Error
 			}
 		}
 		err = cmp.Or(err, unread, untried)
