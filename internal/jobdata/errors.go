@@ -37,7 +37,7 @@ var (
 	ErrNoJob = errors.New("no such job")
 	// ErrDead means that the job which the caller has awaited has failed for good.
 	ErrDead = errors.New("the job is dead")
-	// ErrNoQueue means that no queue with this name was ever used.
+	// ErrNoQueue means that no queue with this name was ever used, or that it was removed.
 	ErrNoQueue = errors.New("no such queue")
 	// ErrWrongState means that the current state does not allow the operation. For example, an active job cannot
 	// be rescheduled. Nothing was changed.
@@ -46,7 +46,7 @@ var (
 	ErrLockLost = errors.New("the sweeper lock is not held")
 	// ErrFormat means that another major version of Kelpie wrote the data in Redis.
 	ErrFormat = errors.New("the data has another format")
-	// ErrClosed means that the client was closed before the call. Nothing was sent to Redis.
+	// ErrClosed means that the client, or its go-redis client, was closed before the call. Nothing was sent to Redis.
 	ErrClosed = errors.New("the client is closed")
 	// ErrGone means that Redis rejected a node's command, because the node's session (its registration in the
 	// cluster) was declared dead.
