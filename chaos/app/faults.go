@@ -33,8 +33,8 @@ const (
 	forever       = time.Duration(math.MaxInt64)
 )
 
-// beginFaults hits copies until the returned function is called. Stops run in a loop of their own, so that they go
-// on while the next kill or freeze waits for the jobs that the last one has crashed.
+// beginFaults hits copies until the returned function is called. After a kill or a freeze, the next one waits
+// for the jobs that have crashed. Stops need not wait for that, so they run in a loop of their own.
 func (r *run) beginFaults(ctx context.Context) (end func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var loops sync.WaitGroup

@@ -165,8 +165,9 @@ func (c *Store) checkFeatures(ctx context.Context, features ...feature) error {
 		jobdata.ErrRefused, strings.Join(slices.Compact(needs), ", and which "), c.user(), strings.Join(lacks, " ")))
 }
 
-// CheckRights checks in one round trip that the Redis user may run every command that nodes and administrators
-// need, and may write the keys of the namespace. Its only write creates the key "format" if that key is missing.
+// CheckRights checks in one round trip that the Redis user may run the commands that nodes and administrators
+// need, and may write the keys of the namespace. Package sentinel checks PUBLISH and WAIT by itself.
+// The only write of CheckRights creates the key "format" if that key is missing.
 //
 // If permissions are missing, it returns an ErrRefused that lists them in ACL SETUSER syntax. After ErrBusy, the
 // caller should try again later. CheckRights also recognizes two sorts of servers on which no permission helps: see

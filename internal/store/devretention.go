@@ -35,8 +35,9 @@ func (c *Store) SetDevRetention(ctx context.Context, d time.Duration) error {
 	return err
 }
 
-// copyDevRetention sets DevRetentionField in a queue. It also sets the field "log", whose value tells an enqueue
-// that it must read a retention: see MODE_RETENTION in lua/prelude.lua.
+// copyDevRetention sets DevRetentionField in a queue that lacks it. It also sets the field "log" to "r", which
+// tells an enqueue that it must read a retention: see MODE_RETENTION in lua/prelude.lua. The value "1" stays, because
+// it turns on the log of changes, and an enqueue then reads the retention too.
 func (c *Store) copyDevRetention(ctx context.Context, queue string, ms int64) error {
 	meta := c.Keys.Of(queue, "meta")
 	old, err := c.Redis.HMGet(ctx, meta, DevRetentionField, "log").Result()

@@ -10,8 +10,9 @@ import (
 )
 
 // A payload or a result can be large, and can contain any bytes. Before a page shows it, it is cut to about 48 KiB
-// of HTML, invisible characters are turned into escapes, and JSON is indented and coloured. The page says if
-// anything was cut or escaped, and the exact bytes remain available as a download.
+// of HTML, and JSON is indented and coloured. Control characters, marks that change the direction of text, and invalid
+// bytes are turned into escapes. Other invisible characters, such as a zero-width space, stay as they are. The page
+// says if anything was cut or escaped, and the exact bytes remain available as a download.
 
 // maxContent is roughly the most bytes of HTML that one payload or result may take on a page.
 const maxContent = 48 << 10

@@ -9,7 +9,8 @@ import (
 
 // A program stops working when its API token expires, and a token that is sent without TLS can be stolen. Each node
 // lists such tokens in its description. The rule here merges these lists, so that the operator gets one warning for
-// each token and not one from each node.
+// each token and not one from each node. Only a node that has a certificate lists the tokens that arrive without TLS,
+// so a cluster without any TLS gets no warning of that kind.
 
 const (
 	ruleToken Rule = "token"
@@ -24,7 +25,7 @@ const (
 func (r Rule) isOfToken() bool { return r == ruleToken || r == rulePlain }
 
 // tokenProblems returns a problem for each token name that expires soon or has expired, and for each token name
-// that arrives without TLS.
+// that arrives without TLS at a node that offers TLS.
 func (s *Snapshot) tokenProblems() (all []Problem) {
 	earliest, plainAt := map[string]time.Time{}, map[string][]string{}
 	for _, n := range s.Nodes {

@@ -14,6 +14,7 @@
 local refusal = refused(ARGV[1], ARGV[2], ARGV[3])
 if refusal then return refusal end
 local m, running = call('HMGET', meta, 'paused', 'limit', 'log'), call('HLEN', active)
+-- These reads fail if a key has the wrong type, before anything is written.
 call('ZCARD', waiting) call('LLEN', fifo) call('LLEN', wake)
 local entry, paused, limit = opened(m[3]), m[1], m[2]
 if ARGV[4] ~= '' then

@@ -14,8 +14,8 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// The producer creates the demo's load: up to about 40 webhooks a second, or more for a large input, of which it
-// delays about half. With each webhook it draws a random plan that tells the receiver how to answer. Slow answers
+// The producer creates the demo's load: up to about 40 webhooks a second, or more for a large input. About half
+// of the webhooks get a delay. With each webhook it draws a random plan that tells the receiver how to answer. Slow answers
 // ensure that a kill interrupts running jobs, errors cause retries, and refusals cause dead jobs. The producer
 // records each accepted webhook with its plan, so that the verdict knows what should have happened.
 
