@@ -100,7 +100,8 @@ func (r *run) awaitVictim(ctx context.Context, name string, age time.Duration, f
 			if busySince.IsZero() {
 				busySince = time.Now()
 			}
-			if time.Since(busySince) >= age && (name != Kill || !r.log.pairs.Needs(c.number)) {
+			isSpared := name == Kill && r.log.pairs.Needs(c.number) // the kill would end the only overlap of some kind
+			if time.Since(busySince) >= age && !isSpared {
 				f, child = &fault{name: name, copy: c, began: time.Now()}, c.child
 				c.fault, r.faults = f, append(r.faults, f)
 				return true
