@@ -31,7 +31,7 @@ left_out='/kelpie/(chaos|clients|deploy|examples|test|tools|internal/lab/(machin
 # The packages that it leaves to the gate: the tools of operators, the manual, the models of flows, and
 # the tests that start Sentinels. Many take longer to link than to test.
 # A new package is in neither list.
-left_to_gate='/kelpie/(cmd/kelpie/internal|internal/(features/flows|machine|ops/(admin|notifier|overview|view)|redis|rules/flowrules|testkit)|node/dashboard)(/|$)'
+left_to_gate='/kelpie/(cmd/kelpie/internal|internal/(features/flows|machine|ops/(admin|notifier|overview|view)|redis|rules/flowrules|store/deadstore|testkit)|node/dashboard)(/|$)'
 
 # quick_packages prints the packages that it tests. go test starts them in this order and
 # ignores a second mention, so the slowest come first.
