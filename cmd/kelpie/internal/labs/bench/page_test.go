@@ -49,7 +49,7 @@ func TestTheTableSaysWhatWasFoundAndOnWhat(t *testing.T) {
 	const want = `redis      redis-server 7.0.15 on this machine
 keeps      AOF, appendfsync everysec: a crash of the machine may cost the last 2 s of jobs; answers wait for a busy disk only
 maxmemory  none
-machine    Some CPU, 2 cores, 8 GiB, linux/amd64, go1.26; Redis, the bench and its nodes share these cores: apart from each other each would do more
+machine    Some CPU, 2 cores, 8.0 GiB, linux/amd64, go1.26; Redis, the bench and its nodes share these cores: apart from each other each would do more
 sizes      100,000 jobs of 200 bytes, median of 3 runs
 kelpie     v1.2.3
 took       1m1.2s from 2027-01-02 03:04:05 UTC on
