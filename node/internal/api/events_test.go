@@ -138,7 +138,9 @@ func TestAnUnusedAPICostsNothing(t *testing.T) {
 func TestStreamsShareTheReaderOfAQueue(t *testing.T) {
 	c := newSite(t).start("n1")
 	c.do("POST /v1/queues/mail/jobs", `{"kind":"a"}`).want(201)
-	readers := func(n int) func() bool { return func() bool { return goroutinesAt("internal/store/jobstore.(*Client).Ends(") == n } }
+	readers := func(n int) func() bool {
+		return func() bool { return goroutinesAt("internal/store/jobstore.(*Client).Ends(") == n }
+	}
 	all := []*events{c.as("mail").events("?what=ended,nodes")}
 	for len(all) < 10 {
 		all = append(all, c.events("?what=ended,nodes"))
