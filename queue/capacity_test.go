@@ -52,7 +52,10 @@ func TestACapacityCountsOpenJobs(t *testing.T) {
 		private.IgnoreCapacity(&exempt)
 		_, err = s.c.Enqueue(s.ctx, exempt)
 		s.ok(err)
-		if info, err := s.c.Queue(s.ctx, q); err != nil || info.Waiting+info.Delayed != 6 || !info.RefusedAt.Equal(s.now) {
+		exempt.ID, exempt.Unique = "", "all-clear" // as the message after an outage of Redis
+		_, err = s.c.Enqueue(s.ctx, exempt)
+		s.ok(err)
+		if info, err := s.c.Queue(s.ctx, q); err != nil || info.Waiting+info.Delayed != 7 || !info.RefusedAt.Equal(s.now) {
 			t.Errorf("the queue is %+v, %v", info, err)
 		}
 		if _, err := s.c.Enqueue(s.ctx, Request{Kind: "k", JobOptions: JobOptions{Queue: q, ID: "a"}}); !errors.Is(err, ErrExists) {

@@ -55,7 +55,7 @@ type Calls interface {
 	SetKeyed(r *queue.Request, k *jobdata.Keyed)
 	// SetCopied makes a job a copy of a stored job. copied contains the options that a Request cannot express.
 	SetCopied(r *queue.Request, copied jobdata.Copied)
-	// IgnoreCapacity lets a job with a chosen id into a queue that is at its capacity.
+	// IgnoreCapacity lets a job into a queue that is at its capacity.
 	IgnoreCapacity(r *queue.Request)
 	// TypeMark returns the request's field for the mark of the Go type that has written its payload.
 	TypeMark(r *queue.Request) *jsonshape.Mark

@@ -10,6 +10,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/kelpiehq/kelpie/internal/features/queuecontrol"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/rules/outage"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -60,6 +61,7 @@ func EnqueueRedisIsBack(ctx context.Context, c *queue.Client, kind string, r out
 	job.Unique, job.UniqueFor, job.UniqueWhile = keyNoRedis, time.Minute, queue.Waiting
 	job.Payload, _ = json.Marshal(outageMessage(store.Of(c).Prefix(), p, r)) // plain fields: cannot fail
 	store.Of(c).ForceEnqueues()
+	queuecontrol.Private.IgnoreCapacity(&job)
 	_, err := c.Enqueue(ctx, job)
 	if errors.Is(err, queue.ErrDuplicate) {
 		return nil
