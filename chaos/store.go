@@ -121,7 +121,7 @@ func foreignStore(address string) (runRedis, error) {
 	return st, nil
 }
 
-// through returns the URL of Redis with its host and port replaced by those of a proxy.
+// through returns the URL of Redis with the host and port of a proxy in place of its own.
 func (st *runRedis) through(addr string) string {
 	u, err := url.Parse(st.url)
 	if err != nil {

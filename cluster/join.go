@@ -162,7 +162,7 @@ func (c *Cluster) join(list *memberlist.Memberlist, addr string) error {
 	return nil
 }
 
-// targets returns the addresses to join: those of the seeds, the peers and the lost members that are not members
+// targets returns the addresses to join. They belong to the seeds, the peers and the lost members that are not members
 // now. The value says whether a node should be there, so that its silence deserves a warning. It is true for seeds
 // and peers. For a lost member it is true only if the peers are unknown.
 func (c *Cluster) targets(ctx context.Context, s *joiner) map[string]bool {

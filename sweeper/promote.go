@@ -70,7 +70,7 @@ func (t *term) promoteAll(ctx context.Context, due []string) {
 	}
 }
 
-// findDue returns those of the queues that have a due job, and plans the next step for the others.
+// findDue returns each given queue that has a due job, and plans the next step for the others.
 func (t *term) findDue(ctx context.Context, queues []string) (due []string) {
 	sent := time.Now()
 	for _, d := range t.s.store.NextDue(ctx, queues) {

@@ -128,7 +128,9 @@ func (l *jobLog) apply(q *queueLog, e logstore.LogEntry) {
 }
 
 func (l *jobLog) move(j *job, m logstore.LogMove, at time.Time) {
-	j.died = m.To == jobdata.Dead || j.died && m.What != history.Revive && m.What != history.Redo
+	isRetried := m.What == history.Revive || m.What == history.Redo
+	staysDead := j.died && !isRetried
+	j.died = m.To == jobdata.Dead || staysDead
 	switch {
 	case m.What == history.Claim:
 		j.attempts = append(j.attempts, attempt{fence: m.Fence, session: m.Session, began: at})

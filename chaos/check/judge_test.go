@@ -252,20 +252,20 @@ var broken = map[string]struct {
 		w.claim("x", "n2-b")
 		w.finish("x", "C")
 	}},
-	"a live session that is condemned": {condemned, func(w *world) { w.condemn("n1-a") }},
-	"a session that is condemned while Redis is paused": {condemned, func(w *world) {
+	"a live session that is condemned": {declaredDead, func(w *world) { w.condemn("n1-a") }},
+	"a session that is condemned while Redis is paused": {declaredDead, func(w *world) {
 		w.strike("redis-pause", "", "", 10*time.Second)
 		w.pass(10 * time.Second)
 		w.condemn("n1-a")
 		w.pass(time.Second)
 		w.reclaim("n1-a")
 	}},
-	"a session that is condemned long after a short stop": {condemned, func(w *world) {
+	"a session that is condemned long after a short stop": {declaredDead, func(w *world) {
 		w.strike("stop", "STOP", "n1-a", time.Second)
 		w.pass(20 * time.Second)
 		w.condemn("n1-a")
 	}},
-	"a session that is marked gone while it lives": {condemned, func(w *world) { w.reclaim("n1-a") }},
+	"a session that is marked gone while it lives": {declaredDead, func(w *world) { w.reclaim("n1-a") }},
 	"a graceful stop that costs an attempt": {graceful, func(w *world) {
 		w.enqueue("x", 0)
 		w.claim("x", "n1-a")

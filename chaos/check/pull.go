@@ -80,7 +80,7 @@ func (j *judge) checkSilentWorkers() {
 		if !j.leaseExpired(a) {
 			continue
 		}
-		j.checked(condemned, 1)
+		j.checked(declaredDead, 1)
 		worker := workers[a]
 		_, culprit := j.causeOfSilence(a, worker)
 		// The node may have died before the worker got the job.
@@ -88,7 +88,7 @@ func (j *judge) checkSilentWorkers() {
 			culprit = j.faults.causeOfDeath(a.session, j.bornAt(a.session), j.at(history.Step{US: a.end.us, T: never - clockSlop}))
 		}
 		if culprit == nil && (worker != "" || !j.pollTimedOut(a)) {
-			j.violated(condemned, "the lease of %s with fence %d expired, but no fault had killed or stopped its worker", a.key, a.fence)
+			j.violated(declaredDead, "the lease of %s with fence %d expired, but no fault had killed or stopped its worker", a.key, a.fence)
 		}
 	}
 }
@@ -126,9 +126,9 @@ func (j *judge) checkDurable() {
 		if a == nil || a.end == nil || r.Worker == "" {
 			continue
 		}
-		j.checked(condemned, 1)
+		j.checked(declaredDead, 1)
 		if taken := a.end.verb == "" || a.end.verb == "L" && !a.end.pulled; taken && !j.faults.lossBefore(j.at(history.Step{US: a.end.us, T: never})) {
-			j.violated(condemned, "%s had a durable lease of %s with fence %d, and lost it with its node %s", r.Worker, a.key, a.fence, r.Node)
+			j.violated(declaredDead, "%s had a durable lease of %s with fence %d, and lost it with its node %s", r.Worker, a.key, a.fence, r.Node)
 		}
 	}
 }

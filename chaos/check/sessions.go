@@ -38,21 +38,21 @@ func (j *judge) checkDeadSessions() {
 		if j.afterRun(c.t) {
 			continue
 		}
-		j.checked(condemned, 1)
+		j.checked(declaredDead, 1)
 		if j.faults.causeOfDeath(c.session, j.bornAt(c.session), c.t) == nil {
 			j.v.Measures[Unexplained]++
-			j.violated(condemned, "%s was declared dead, but no fault had killed, stopped or cut it off", c.session)
+			j.violated(declaredDead, "%s was declared dead, but no fault had killed, stopped or cut it off", c.session)
 		}
 	}
 	for _, c := range j.log.gone {
 		if j.afterRun(c.t) {
 			continue
 		}
-		j.checked(condemned, 1)
+		j.checked(declaredDead, 1)
 		if us, over := j.log.over[c.session]; !over || j.later(us, c.us) {
 			// In an unfinished run, or after lost writes, the session's end may be missing from the log.
 			if j.h.Final != nil && !j.faults.lossBefore(c.t) {
-				j.violated(condemned, "%s was marked gone in %s, but it had not left or been declared dead", c.session, c.queue)
+				j.violated(declaredDead, "%s was marked gone in %s, but it had not left or been declared dead", c.session, c.queue)
 			}
 		}
 	}

@@ -153,7 +153,8 @@ const freeStalls = 5
 //
 // When a stall does spend an attempt, each earlier stall that was free spends an attempt too.
 func (q *Queue) stalled(m history.Move, j Job) {
-	last := j.Max == 1 || j.Max > 0 && j.Stalls+1 >= j.Max+freeStalls // the job may not run again
+	hasCrashedTooOften := j.Max > 0 && j.Stalls+1 >= j.Max+freeStalls
+	last := j.Max == 1 || hasCrashedTooOften // the job may not run again
 	switch costs := m.Spent - j.Spent; {
 	case costs == 0 && last:
 		q.violated(Attempts, m.ID, "stall %d cost nothing, with %d attempts allowed", j.Stalls+1, j.Max)

@@ -75,7 +75,8 @@ func (q *Queue) from(m history.Move, places ...string) Job {
 		return j
 	case !known && q.blind:
 		j = Job{Spent: m.Spent, Fence: m.Fence, Session: m.Session}
-		if m.What == history.Settle && (m.Verb == "R" || m.Verb == "D") { // m.Spent includes this failure
+		isFailure := m.Verb == "R" || m.Verb == "D"
+		if m.What == history.Settle && isFailure { // m.Spent includes this failure
 			j.Spent--
 		}
 	case !known:

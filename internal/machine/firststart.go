@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 )
 
-// A master normally starts only after it has asked two Sentinels, and compared its files with those of the replicas
+// A master normally starts only after it has asked two Sentinels, and compared its files with the files of the replicas
 // (rules 4 and 5 in machine.go). The master of a new installation or of a restored backup cannot do that, because
 // no other copy exists yet. So the command that creates its files leaves a mark, which lets it start once without
 // these checks.

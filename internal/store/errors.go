@@ -259,7 +259,7 @@ var causes = []struct {
 // Cause says in one word why a call has failed, for example as the label of a metric. The words are full,
 // read_only, refused, busy, wrong_type, cluster, closed, format, queue_full, no_script, unreachable (nothing was
 // sent), no_answer (the command may have taken effect) and other. Cause returns "" if nothing has failed. It
-// understands both Kelpie's errors and those of go-redis.
+// understands both Kelpie's errors and the errors of go-redis.
 func Cause(err error) string {
 	if err == nil || IsNil(err) {
 		return ""

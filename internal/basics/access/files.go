@@ -16,7 +16,7 @@ import (
 
 // The token file and the TLS certificate can change while a node runs, for example when a certificate is renewed.
 // The node picks up such a change without a restart or a signal: when it needs a file, it compares the file's size
-// and modification time with those of its copy. If a new certificate is invalid or only half written, the node
+// and modification time with the values that it has noted for its copy. If a new certificate is invalid or only half written, the node
 // warns once and keeps using the old certificate.
 
 const (

@@ -169,7 +169,7 @@ func readInputs(ctx context.Context, a jobrun.Attempt, step, cursor string) (pag
 	_, err = fmt.Sscanf(cursor, "%d-%d-%d", &at.started, &at.input, &at.index)
 	isMalformed := err != nil || at.input < 0 || at.index < 0
 	if cursor != "" && isMalformed {
-		return nil, "", badInput("cursor %q: must be that of the page before", jobdata.Shorten(cursor, 60))
+		return nil, "", badInput("cursor %q: must come from the previous page", jobdata.Shorten(cursor, 60))
 	}
 	r, err := readRecord(ctx, s, uid)
 	if err != nil {

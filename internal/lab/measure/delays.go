@@ -16,7 +16,7 @@ import (
 // can enqueue at most 167 jobs a second. The report shows these figures, with advice on the largest part.
 
 // Delays say what one call to Redis waits for, and which limits follow from that. The times are medians in ms. On a
-// Redis Cluster they are those of the slowest master.
+// Redis Cluster they come from the slowest master.
 type Delays struct {
 	RoundTrip float64 `json:"round_trip_ms"` // the time of a read that waits for no replica
 	Sync      float64 `json:"sync_ms"`       // the extra time of a write; about 0 unless Redis syncs each write
@@ -35,7 +35,7 @@ const probeCalls, probeTime = 50, 300 * time.Millisecond
 // Redis and the client.
 const notableMS = 1.0
 
-// measureDelays measures the delays of each master, and returns those of the slowest. It returns nil if a call
+// measureDelays measures the delays of each master, and returns the slowest master's delays. It returns nil if a call
 // fails, and leaves it to the measures to report the reason.
 func (b *bench) measureDelays(ctx context.Context) *Delays {
 	rdb, err := queue.Open(b.address)

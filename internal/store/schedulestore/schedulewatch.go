@@ -103,7 +103,7 @@ type Watch struct {
 func (c Store) RecordRuns(ctx context.Context, queue string, names []string) error {
 	const noJob, isWatched = "", 1 // a manual run without a job only brings the list of runs up to date
 	args := []any{ManualRun}
-	// The values for each schedule are those of Fire: name, last tick, this tick, ticks given up, overlap policy,
+	// The values for each schedule are the same as in Fire: name, last tick, this tick, ticks given up, overlap policy,
 	// job id, header, payload, retention, and ScheduleRecord.From.
 	for _, name := range names {
 		args = append(args, name, 0, 0, 0, "allow", noJob, "", "", isWatched, 0)

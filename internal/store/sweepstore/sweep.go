@@ -135,7 +135,7 @@ func (r Reclaimed) Jobs() int { return r.Waiting + r.Delayed + r.Dead + r.Cancel
 // ReclaimBatch is the most ids that one Reclaim takes.
 const ReclaimBatch = 100
 
-// Reclaim marks a dead session as gone in a queue, and then recovers those of the given jobs that the session still
+// Reclaim marks a dead session as gone in a queue, and then recovers each given job that the session still
 // holds. Call it once without ids before you list the session's jobs, so that the session cannot claim another job
 // after the list was read. node is the name that the jobs' histories show for the crash.
 //

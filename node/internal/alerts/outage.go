@@ -15,7 +15,7 @@ import (
 )
 
 // Ordinary notifications are jobs, so they cannot report that Redis is down. For that case each node with the
-// setting "notify" checks once a second whether Redis answers its own heartbeats or those of any peer. If Redis has
+// setting "notify" checks once a second whether Redis answers its own heartbeats or any peer's heartbeats. If Redis has
 // answered none of them for a minute, one node posts an alert directly over HTTP, provided that the setting is a
 // URL. When Redis is back, a node enqueues the all-clear as a job.
 //

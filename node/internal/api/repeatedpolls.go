@@ -15,7 +15,7 @@ import (
 // The agent ("kelpie cron") polls a node for the jobs of its host's crontab entries. Such a job has only one
 // attempt, so if the answer to a poll got lost, the job in that answer would never run. The agent therefore repeats
 // a failed poll with the same Idempotency-Key. The node remembers for a minute which jobs it has sent under each
-// key, and answers a repeat with those of them that have not ended.
+// key, and answers a repeat with the jobs among them that have not ended.
 
 const (
 	pollsKeptFor   = time.Minute

@@ -203,7 +203,7 @@ func (n *workerNotes) addPresent(polling map[string][]string, running []*attempt
 	}
 }
 
-// takeKinds returns the kinds to write. The kinds of a new worker are included at once, and those of a known worker
+// takeKinds returns the kinds to write. The kinds of a new worker are included at once, and the kinds of a known worker
 // every pollsEvery.
 func (n *workerNotes) takeKinds() (asked map[breakerstore.WorkerKind]time.Time) {
 	n.mu.Lock()

@@ -106,7 +106,7 @@ type valueList[T any] struct {
 	parse   func(string) (T, error)
 }
 
-// ListFlag returns a flag with several values. Its arguments are like those of ValueFlag.
+// ListFlag returns a flag with several values. It takes its arguments as ValueFlag does.
 func ListFlag[T any](v *[]T, word, text string, parse func(string) (T, error)) *valueList[T] {
 	return &valueList[T]{v: v, word: word, texts: strings.Fields(text), parse: parse}
 }

@@ -149,7 +149,7 @@ func (f *nodeFlags) say(cmd *cobra.Command, format string, args ...any) {
 	}
 }
 
-// printJSON prints those of the named nodes that are still listed in Redis, if --json is given.
+// printJSON prints each named node that is still listed in Redis, if --json is given.
 func (f *nodeFlags) printJSON(cmd *cobra.Command, c *queue.Client, names []string) error {
 	if !f.json {
 		return nil

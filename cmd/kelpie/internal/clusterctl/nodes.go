@@ -219,7 +219,8 @@ func (w *nodeWait) missing(names []string) nodeCheck {
 			}
 			sweeper = sweeper || n.Sweeper
 			// If Workers and MinorFormat are both 0, the node has not described itself yet.
-			if !n.Draining && (n.Workers > 0 || n.MinorFormat > 0) {
+			isDescribed := n.Workers > 0 || n.MinorFormat > 0
+			if !n.Draining && isDescribed {
 				working = append(working, n.Name)
 			}
 		}

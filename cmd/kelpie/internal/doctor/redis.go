@@ -376,7 +376,8 @@ func (d *doctor) checkRedisHost(context.Context) (all []finding) {
 		all = append(all, warn("turn transparent huge pages off on its host, or divide the data", "the last fork of Redis took %s, and it did not answer meanwhile", brief(fork)))
 	}
 	// In an installation of "kelpie machines", the keeper that watches each machine checks the kernel's setting.
-	if !d.redisIsHere() || sentinel.HandleOf(d.RDB).Confirms() && health.ReadFile() != nil {
+	hasKeeper := sentinel.HandleOf(d.RDB).Confirms() && health.ReadFile() != nil
+	if !d.redisIsHere() || hasKeeper {
 		return all
 	}
 	if mode, err := os.ReadFile("/proc/sys/vm/overcommit_memory"); err == nil && strings.TrimSpace(string(mode)) != "1" {

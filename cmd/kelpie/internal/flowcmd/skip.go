@@ -50,7 +50,7 @@ func skip(c call, step string, index *int) error {
 	n, err := connect.Operator(c.cmd, c.client).SkipInFlow(c.ctx, c.flow, step, index)
 	if errors.Is(err, queue.ErrWrongState) && (c.flow.Cancelling || c.flow.State == flows.Cancelled) {
 		return cli.WithHint(`a cancel is final; "kelpie flows start" starts a new flow`, err)
-	} else if errors.Is(err, queue.ErrWrongState) || errors.Is(err, queue.ErrNoJob) && !errors.Is(err, jobdata.ErrNoFlow) {
+	} else if lacksJob := errors.Is(err, queue.ErrNoJob) && !errors.Is(err, jobdata.ErrNoFlow); lacksJob || errors.Is(err, queue.ErrWrongState) {
 		return cli.WithHint(commandFor("jobs", c.flow.ID, step, "--failed")+" lists the failed jobs", err)
 	} else if err != nil {
 		return err

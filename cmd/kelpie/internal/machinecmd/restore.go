@@ -23,7 +23,7 @@ import (
 )
 
 // "kelpie machines restore" takes all jobs back to the time of a backup, which is a file on this computer or a
-// nightly backup on a machine. The steps are those of an apply (see plan/restore.go), so the command also installs
+// nightly backup on a machine. It has the same steps as an apply (see plan/restore.go), so the command also installs
 // hosts that are empty.
 //
 // Most of the code here is for the case that all three machines were lost. The new machines then get the settings

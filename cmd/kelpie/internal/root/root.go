@@ -1,6 +1,6 @@
 // Package root builds the command tree of kelpie from the packages that implement the subcommands. It also adds
 // what must be the same for all commands: the layout of the help, and tab completion in the shell. Completion
-// offers real names, such as those of queues, nodes and schedules, which it reads from Redis while the user types.
+// offers the real names of queues, nodes and schedules, which it reads from Redis while the user types.
 package root
 
 import (

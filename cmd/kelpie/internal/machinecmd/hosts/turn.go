@@ -67,7 +67,9 @@ func (o *Operator) reboot(ctx context.Context, s plan.Step) error {
 	}
 	err := o.turn(ctx, s)
 	// Any other error is the reboot breaking the connection.
-	if failed, ok := errors.AsType[*remote.Error](err); ok && failed.Code == gaveUp || ctx.Err() != nil {
+	failed, isRemote := errors.AsType[*remote.Error](err)
+	hasGivenUp := isRemote && failed.Code == gaveUp
+	if hasGivenUp || ctx.Err() != nil {
 		return err
 	}
 	if session := o.locks[s.Host]; session != nil {

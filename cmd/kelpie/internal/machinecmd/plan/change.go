@@ -176,7 +176,7 @@ func (c *change) shareSecrets(what string) {
 }
 
 // changeOwnPasswords changes the passwords of the Redis users admin and peer, which only the machines use, so no
-// application is affected. Each run makes new passwords instead of reusing those of an interrupted run, so that a
+// application is affected. Each run makes new passwords instead of reusing the passwords of an interrupted run, so that a
 // machine which has left the cluster since cannot know them.
 func (c *change) changeOwnPasswords() {
 	c.jointStage(ownPasswords, slices.Concat(

@@ -102,7 +102,7 @@ func (all Hosts) base(h Host) File {
 type Change struct {
 	plan.Settings
 	Differences []Difference
-	Lost        []Difference // those of the differences that overwrite an edit by hand
+	Lost        []Difference // the differences that overwrite an edit by hand
 	Own         []Difference // how the host still differs from the operator's file afterwards
 }
 

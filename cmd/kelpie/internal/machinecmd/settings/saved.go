@@ -46,7 +46,7 @@ func (all Hosts) Save() []byte {
 }
 
 // Restore returns the settings from a backup for the hosts that have none. A host gets the settings of the old host
-// with the same name. Failing that, it gets those of the first old host that is not taken yet, and if all are
+// with the same name. Failing that, it gets the settings of the first old host that is not taken yet, and if all are
 // taken, the settings that most of the three machines had.
 func (all Hosts) Restore(note []byte) (given map[string]plan.Settings, warnings []string, _ error) {
 	var s saved
