@@ -62,16 +62,14 @@ func TestPullASuspectIsNotBlamedBesideAnotherJob(t *testing.T) {
 		h.enqueue("thumb", "1", queue.JobOptions{Queue: "q1", Timeout: time.Hour})
 		n.Lease(t, testpull.PollOf("w", "q1", time.Hour))
 		for crash := 3; crash < 8; crash++ {
-			n.Lease(t, testpull.PollOf("w", "q0", time.Millisecond))
-			if r := h.AwaitStalls("q0", suspect, crash); r.Attempts != 0 || r.State == queue.Dead {
+			if r := h.Crash(n.Gateway, "w", "q0", suspect, crash); r.Attempts != 0 || r.State == queue.Dead {
 				t.Fatalf("after crash %d it is %s with %d attempts spent, want none", crash, r.State, r.Attempts)
 			}
 			if _, err := h.client.Reschedule(t.Context(), "q0", suspect, 0, time.Time{}); err != nil {
 				t.Fatal(err)
 			}
 		}
-		n.Lease(t, testpull.PollOf("w", "q0", time.Millisecond))
-		if r := h.AwaitStalls("q0", suspect, 8); r.State != queue.Dead {
+		if r := h.Crash(n.Gateway, "w", "q0", suspect, 8); r.State != queue.Dead {
 			t.Errorf("it is %s after five more crashes than it has attempts", r.State)
 		}
 	})
@@ -85,8 +83,7 @@ func TestPullASuspectThatCrashesAloneIsDead(t *testing.T) {
 		suspect := h.Crashed(n.Gateway, "q0", 2)
 		h.enqueue("thumb", "1", queue.JobOptions{Queue: "q1"})
 		n.Lease(t, testpull.PollOf("another worker", "q1", time.Hour))
-		n.Lease(t, testpull.PollOf("w", "q0", time.Millisecond))
-		if r := h.AwaitStalls("q0", suspect, 3); r.State != queue.Dead {
+		if r := h.Crash(n.Gateway, "w", "q0", suspect, 3); r.State != queue.Dead {
 			t.Errorf("it is %s with %d attempts spent", r.State, r.Attempts)
 		}
 	})

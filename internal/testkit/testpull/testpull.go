@@ -3,7 +3,9 @@
 package testpull
 
 import (
+	"context"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -95,10 +97,28 @@ func (j Jobs) LeaseDurable(g Gateway, silence time.Duration, o queue.JobOptions)
 func (j Jobs) Crashed(g Gateway, name string, crashes int) (id string) {
 	id = j.enqueue(queue.JobOptions{Queue: name, MaxAttempts: 3})
 	for i := range crashes {
-		g.Lease(j.T, PollOf("gone", name, time.Millisecond))
-		j.AwaitStalls(name, id, i+1)
+		j.Crash(g, "gone", name, id, i+1)
 	}
 	return id
+}
+
+// Crash lets a worker lease a job and go silent, and waits until the job has seen so many crashes.
+// It does not wait for the poll's answer. On a busy machine the lease of 1 ms can end before the
+// node has answered, and the poll then goes on waiting for another job.
+func (j Jobs) Crash(g Gateway, worker, name, id string, stalls int) queue.Record {
+	j.T.Helper()
+	ctx, cancel := context.WithCancel(j.T.Context())
+	var poll sync.WaitGroup
+	defer poll.Wait()
+	defer cancel()
+	poll.Go(func() {
+		r := pull.Request{Wait: patience}
+		PollOf(worker, name, time.Millisecond)(&r)
+		if _, err := g.Service.Lease(ctx, r); err != nil {
+			j.T.Errorf("the poll of %s: %v", worker, err)
+		}
+	})
+	return j.AwaitStalls(name, id, stalls)
 }
 
 // AwaitStalls waits until a job has seen so many crashes.
