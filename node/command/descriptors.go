@@ -26,8 +26,8 @@ const (
 )
 
 var (
-	opening  sync.Mutex   // makes the check for free descriptors and their use one step, if few are left
-	starting atomic.Int64 // counts the starts in progress that do not hold that lock
+	opening  sync.RWMutex // shared by starts that surely have enough descriptors; otherwise one start holds it alone
+	starting atomic.Int64 // counts the starts that are in progress or wait for that lock
 )
 
 // withFreeFiles calls open, unless the descriptors for one more program would come from the node's reserve.
@@ -35,22 +35,31 @@ var (
 // The system always hands out the lowest free number, so the reserve is simply the highest numbers. While no
 // program runs, one program may use the reserve, because a node with a very low limit would otherwise run none.
 func withFreeFiles(open func() error) error {
+	limit := child.FileLimit()
+	usable := limit - min(limit/4, maxReserve)
+	others := int(starting.Add(1) - 1 + known.count.Load())
+	defer starting.Add(-1)
+
+	// Usually there are enough descriptors to start programs side by side. A low free number does not prove that,
+	// because it may be a gap below the descriptors of other programs. So assume that each other program takes as
+	// many as a start does.
+	if room := usable - filesToStart*others; room > 0 {
+		opening.RLock()
+		if highest, err := highestOfNextFiles(filesToStart); !isOutOfFiles(err) && highest < room {
+			defer opening.RUnlock()
+			return open()
+		}
+		opening.RUnlock()
+	}
+
 	opening.Lock()
-	unlock := sync.OnceFunc(opening.Unlock)
-	defer unlock()
+	defer opening.Unlock()
 	highest, err := highestOfNextFiles(filesToStart)
 	if isOutOfFiles(err) {
 		return err
 	}
-	limit := child.FileLimit()
-	free := limit - min(limit/4, maxReserve) - highest
-	if free <= 0 && !known.isEmpty() {
+	if highest >= usable && known.count.Load() > 0 {
 		return syscall.EMFILE
-	}
-	if free > filesToStart*int(starting.Load()) { // as usual, there are enough to start programs side by side
-		starting.Add(1)
-		defer starting.Add(-1)
-		unlock()
 	}
 	return open()
 }

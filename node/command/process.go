@@ -255,8 +255,9 @@ func (p *process) stop(grace time.Duration) {
 // child processes of the node itself. Elsewhere in this file, children are the processes that a program has
 // started.
 type children struct {
-	mu   sync.Mutex
-	pids map[int]*process
+	mu    sync.Mutex
+	pids  map[int]*process
+	count atomic.Int64 // the length of pids, for readers that should not wait for a start
 }
 
 // known lets Reap tell the programs of jobs from orphaned processes. It is global, because child processes belong
@@ -272,6 +273,7 @@ func (c *children) start(p *process) error {
 		return err
 	}
 	c.pids[p.cmd.Process.Pid] = p
+	c.count.Store(int64(len(c.pids)))
 	return nil
 }
 
@@ -280,13 +282,8 @@ func (c *children) forget(p *process) {
 	defer c.mu.Unlock()
 	if pid := p.cmd.Process.Pid; c.pids[pid] == p { // a later program may have got the PID
 		delete(c.pids, pid)
+		c.count.Store(int64(len(c.pids)))
 	}
-}
-
-func (c *children) isEmpty() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return len(c.pids) == 0
 }
 
 func (c *children) has(pid int) bool {
