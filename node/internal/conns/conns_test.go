@@ -34,12 +34,20 @@ func TestDataOfAnotherFormatStopsAllCallsButHeartbeats(t *testing.T) {
 	r := connect(t, redistest.Shared(t))
 	w := testkit.Must(r.NewWaiter())
 	defer w.Close()
+	rdb, api, err := r.Connect(2, CallTimeout)
+	testkit.Check(t, err)
+	defer rdb.Close()
 	expect := func(when string, want error) {
 		t.Helper()
 		testkit.Check(t, r.ControlClient.Ping(t.Context()).Err())
-		for name, c := range map[string]*queue.Client{"data": r.Data, "flows": r.Flows, "waiter": w.Client} {
+		for name, c := range map[string]*queue.Client{"data": r.Data, "flows": r.Flows, "waiter": w.Client, "api": api} {
 			if err := store.Of(c).Redis.Ping(t.Context()).Err(); !errors.Is(err, want) {
 				t.Errorf("%s: %s got %v, want %v", when, name, err, want)
+			}
+		}
+		for _, enqueued := range api.EnqueueMany(t.Context(), []queue.Request{{Kind: "a"}, {Kind: "b", JobOptions: queue.JobOptions{Queue: "other"}}}) {
+			if !errors.Is(enqueued.Err, want) {
+				t.Errorf("%s: an enqueue got %v, want %v", when, enqueued.Err, want)
 			}
 		}
 	}
