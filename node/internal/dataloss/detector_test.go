@@ -145,6 +145,20 @@ func TestARestoreIsOneLossAlthoughMarkersAreAheadOfTheClock(t *testing.T) {
 	}
 }
 
+func TestAChangeOfAFlowAScheduleOrAQueueCounts(t *testing.T) {
+	t.Parallel()
+	for script, want := range map[*store.Script]bool{
+		store.EnqueueScript: true, store.FlowMarkScript: true, store.SyncScript: true, store.RetireScript: true,
+		store.BeatScript: false, store.PageScript: false,
+	} {
+		cmd, got := redis.NewCmd(t.Context(), "evalsha", script.Lua().Hash()), false
+		changeHook(func() { got = true }).see(cmd)
+		if got != want {
+			t.Errorf("%s counts as a change: %v", conns.CallName(cmd), got)
+		}
+	}
+}
+
 func TestOnlyAShortQuietFailoverMayBeHarmless(t *testing.T) {
 	t.Parallel()
 	sent := time.Now().Add(-time.Minute)
