@@ -78,14 +78,14 @@ func (s *Session) overrunning() (n int) {
 
 // oldest returns how long the oldest attempt has run, in a handler or in a pull worker.
 func (s *Session) oldest(now time.Time) (age time.Duration) {
-	if a := s.oldestAttempt(); a != nil {
+	if a := oldestAttempt(s.allFetchers()); a != nil {
 		return now.Sub(a.began)
 	}
 	return 0
 }
 
-func (s *Session) oldestAttempt() (oldest *attempt) {
-	for _, f := range s.allFetchers() {
+func oldestAttempt(fetchers []*fetcher) (oldest *attempt) {
+	for _, f := range fetchers {
 		for _, a := range f.jobs.attempts.all() {
 			if oldest == nil || a.began.Before(oldest.began) {
 				oldest = a
