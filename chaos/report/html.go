@@ -29,7 +29,7 @@ func render(h *history.History, d *Document) ([]byte, error) {
 		Sections: []page.Section{
 			{Title: "Run", Facts: about(d.Run)},
 			{Title: "Verdict", Tables: []page.Table{rules(d.Verdict), coverage(d.Verdict), figures(d.Verdict)}, List: details(d.Verdict)},
-			{Title: "Timeline", Text: "Bands are faults: of processes, the network, and Redis.", Timeline: timeline(h, d)},
+			{Title: "Timeline", Text: "Bands are faults: red for processes, violet for Redis, and orange for the network, machines and all else.", Timeline: timeline(h, d)},
 			recoveries(d),
 			{Title: "Lateness", Charts: []page.Chart{histogram("Delayed jobs by how long after their due time they started, where a worker was free", d.Lateness)}},
 			duplicates(d),
