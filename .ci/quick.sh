@@ -37,7 +37,7 @@ left_to_gate='/kelpie/(cmd/kelpie/internal|internal/(features/flows|machine|ops/
 # ignores a second mention, so the slowest come first.
 quick_packages() {
 	all=$(go list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./...) || return
-	echo ./node ./queue ./cmd/kelpie ./cluster ./sweeper ./lock ./node/internal/api ./cmd/kelpie/internal/databases/outboxtest
+	echo ./node ./queue ./cmd/kelpie ./cluster ./sweeper ./lock ./node/internal/api
 	if [ "${KELPIE_TEST_QUICK:-1}" = 1 ]; then
 		echo "$all" | grep -vE "$left_out|$left_to_gate"
 	else

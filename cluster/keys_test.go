@@ -8,6 +8,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 func TestKeysThatPeopleKeep(t *testing.T) {
@@ -134,6 +136,7 @@ func TestKeysThatCannotBeSet(t *testing.T) {
 // Three members change their key one after the other in three steps. No member is missing
 // at any moment.
 func TestAClusterChangesItsKeyWithoutAGap(t *testing.T) {
+	testkit.Gate(t)
 	t.Parallel()
 	bubble(t, func(t *testing.T, e *virtualNet) {
 		var j journal

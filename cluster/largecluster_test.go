@@ -172,6 +172,7 @@ func crowded(tb testing.TB, size int) (*Cluster, []string) {
 // When all members have news at once, as in an outage of Redis, they gossip at their full rate. Members that share
 // one machine must stay far below the rate of the others, or they starve each other and Redis.
 func TestMembersOnOneMachineGossipLessOften(t *testing.T) {
+	testkit.Gate(t)
 	t.Parallel()
 	const size = 20
 	packets := map[string]int{}

@@ -91,6 +91,7 @@ func TestManyOneFailedCallIsOneFailure(t *testing.T) {
 }
 
 func TestManyOneFailedCallOfAPullWorkerIsOneFailure(t *testing.T) {
+	testkit.Gate(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		h := newTestCluster(t)
@@ -117,6 +118,7 @@ func (h *testCluster) awaitOneFailure(n *started, worker string, taker blame.Tak
 }
 
 func TestManyANodeThatFailsEveryCallIsLeftOut(t *testing.T) {
+	testkit.Gate(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		h, m := newTestCluster(t), Many{Size: 10}

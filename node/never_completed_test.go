@@ -73,6 +73,7 @@ func TestNeverCompletedBlamesNobodyForBadJobs(t *testing.T) {
 
 // A rollout of settings only reloads the nodes, so what the former program has completed proves nothing.
 func TestNeverCompletedShowsABadHandlerAfterAReload(t *testing.T) {
+	testkit.Gate(t)
 	inFleet(t, 1, func(_ *testing.T, f *testFleet) {
 		m := &team{testFleet: f, mode: BreakerHalf}
 		start := func(name string) *started {

@@ -10,12 +10,14 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/breakerstore"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/internal/testkit/testpull"
 	"github.com/kelpiehq/kelpie/internal/testkit/virtual"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
 func TestPullAWorkerHoldsOneSuspectOverAllQueuesAndNodes(t *testing.T) {
+	testkit.Gate(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		h, server := newOwnTestCluster(t)

@@ -217,6 +217,7 @@ func TestGarbageFromBeforeADeployStopsNothing(t *testing.T) {
 }
 
 func TestAReleaseFindsJobsThatWouldLoseTheirOnlyHandler(t *testing.T) {
+	testkit.Gate(t)
 	inDeployment(t, func(t *testing.T, d *deployment) {
 		a := deploy[oldHook](d, "a", "one", "hook")
 		deploy[oldHook](d, "b", "one", "hook")

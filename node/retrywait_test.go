@@ -251,6 +251,7 @@ func TestEachShortWaitForAnOutageEnds(t *testing.T) {
 }
 
 func TestNoRetryWaitsWithTheBreakerOff(t *testing.T) {
+	testkit.Gate(t)
 	t.Parallel()
 	inShop(t, "handlers", BreakerOff, func(t *testing.T, s *shop) {
 		s.enqueueRaw(50, "bad", queue.JobOptions{})
@@ -278,6 +279,7 @@ func TestBadJobsAreDeadSoonAfterAGoodOneHasCompleted(t *testing.T) {
 }
 
 func TestAWaitingRetryIsExplainedAndCanBeRunNow(t *testing.T) {
+	testkit.Gate(t)
 	t.Parallel()
 	inShop(t, "handlers", BreakerHalf, func(t *testing.T, s *shop) {
 		s.isDown.Store(true)

@@ -77,6 +77,7 @@ func (d drain) run(workers int, handle func(*queue.Job[[]byte])) (scripts, secon
 func printLine(j *queue.Job[[]byte]) { fmt.Fprintf(j.Output(), "%-99s\n", j.ID) }
 
 func TestJobsShareTheCallsForTheirOutput(t *testing.T) {
+	testkit.Gate(t)
 	t.Parallel()
 	d := newDrain(t)
 	ids := d.enqueue(3000, queue.JobOptions{})

@@ -162,6 +162,7 @@ func TestAwaitEndsWithoutAnAnnouncement(t *testing.T) {
 }
 
 func TestAwaitOfAThousandCallersOutlastsARestart(t *testing.T) {
+	testkit.Gate(t)
 	t.Parallel()
 	callers := 1000
 	if testing.Short() {

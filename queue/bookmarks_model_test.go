@@ -42,6 +42,7 @@ var shortLooks = []scriptEdit{
 
 // Even seeds have a plain queue, and odd seeds one with a rate, whose jobs wait in a lane.
 func TestClaimsWithBookmarksFollowTheModel(t *testing.T) {
+	testkit.Gate(t)
 	t.Parallel()
 	seeds := 40
 	if testing.Short() {

@@ -58,6 +58,7 @@ func (s *space) claimAll(n *jobrun.Session, kinds map[string]int) (claimed []str
 var onlyGood = map[string]int{"good": 100, jobdata.AnyKind: 0}
 
 func TestJobsThatWerePassedOverAreReadOnce(t *testing.T) {
+	testkit.Gate(t)
 	t.Parallel()
 	for name, tt := range map[string]struct {
 		count int
@@ -111,6 +112,7 @@ func TestOneCallReadsOnlySomeJobsInVain(t *testing.T) {
 }
 
 func TestJobsAtRiskThatOneTakerLeavesBlockNothing(t *testing.T) {
+	testkit.Gate(t)
 	t.Parallel()
 	for _, group := range []string{"", "g"} {
 		s := newSpace(t, sharedRedis(t), "redis-server", nil)
@@ -231,6 +233,7 @@ func TestANodeOfTheLastReleaseUsesTheBookmarksOfLanes(t *testing.T) {
 }
 
 func TestBothReleasesShareTheBookmarksOfManyKinds(t *testing.T) {
+	testkit.Gate(t)
 	t.Parallel()
 	for _, group := range []string{"", "g"} {
 		s := newSpace(t, sharedRedis(t), "redis-server", editScripts(t, []scriptEdit{oldSessionsRunLastRelease(t)}))

@@ -14,6 +14,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // week is how long a dead job is young.
@@ -161,6 +162,7 @@ func TestDeadJobsAddNoCommandToATrim(t *testing.T) {
 }
 
 func TestStrictHeadsAreNeverDroppedAndArePassedOnce(t *testing.T) {
+	testkit.Gate(t)
 	onRedis(t, func(t *testing.T, s *space) {
 		n, epoch := s.session("n-1"), s.epoch("n-9")
 		for i := range 250 {

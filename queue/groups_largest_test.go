@@ -72,6 +72,7 @@ func TestAPartOfANameFindsAGroup(t *testing.T) {
 }
 
 func TestTheLargestOfThousandsOfGroupsAreExact(t *testing.T) {
+	testkit.Gate(t)
 	onRedis(t, func(t *testing.T, s *space) {
 		random, sizes := rand.New(rand.NewPCG(1, 2)), make([]int, 2500)
 		for i := range sizes {

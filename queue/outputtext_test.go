@@ -15,6 +15,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/rules/joboutput"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // write sends a piece of the output of an attempt, and returns the answer.
@@ -57,6 +58,7 @@ func run(c *jobrun.Claim, h jobrun.Handler) (result *jobrun.Result) {
 }
 
 func TestOutputSurvivesFloodsAndLostRepeatedAndLateCalls(t *testing.T) {
+	testkit.Gate(t)
 	onRedis(t, func(t *testing.T, s *space) {
 		n, all := s.session("n-1"), strings.Repeat("0123456789ä€😀\n", 60_000)
 		for seed := range uint64(30) {
@@ -197,6 +199,7 @@ func TestNoBlockOutlivesItsJob(t *testing.T) {
 }
 
 func TestOneCallDeletesABoundedNumberOfBlocks(t *testing.T) {
+	testkit.Gate(t)
 	onRedis(t, func(t *testing.T, s *space) {
 		n := s.session("n-1")
 		s.addMany(50, JobOptions{})

@@ -152,6 +152,7 @@ func luaGarbage(s *space) int64 {
 }
 
 func TestAMoveWorksInANearlyFullRedis(t *testing.T) {
+	testkit.Gate(t)
 	t.Parallel()
 	for _, tt := range []struct{ jobs, bytes int }{{500, 8 << 10}, {2000, 500}} {
 		server := redistest.Dedicated(t, redistest.WithArgs("maxmemory-policy", "noeviction"))

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 func (s *space) retryWith(o RetryOptions, ids ...string) {
@@ -19,6 +20,7 @@ func (s *space) retryWith(o RetryOptions, ids ...string) {
 }
 
 func TestARetrySpreadsTheDueTimesEvenly(t *testing.T) {
+	testkit.Gate(t)
 	onRedis(t, func(t *testing.T, s *space) {
 		s.addMany(250, JobOptions{})
 		s.failAll(s.session("n-1"))
@@ -40,6 +42,7 @@ func TestARetrySpreadsTheDueTimesEvenly(t *testing.T) {
 
 // Equal due times would be sorted by id, and here the ids fall.
 func TestAShortSpreadKeepsTheOrderOfAGroup(t *testing.T) {
+	testkit.Gate(t)
 	onRedis(t, func(t *testing.T, s *space) {
 		n := s.session("n-1")
 		for i := range retryBatch + 5 {

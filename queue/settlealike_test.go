@@ -13,6 +13,7 @@ import (
 )
 
 func TestAlikeResultsOfAPullWorkerAreSettledLikeAllOthers(t *testing.T) {
+	testkit.Gate(t)
 	t.Parallel()
 	const jobs = 40
 	for name, change := range map[string]func(*twin, []*jobrun.Result){

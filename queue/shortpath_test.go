@@ -274,6 +274,7 @@ func TestAShortPathFailsBeforeItsFirstWriteOrNotAtAll(t *testing.T) {
 }
 
 func TestAFullRedisRefusesOnlyTheShortPathsThatAddAJob(t *testing.T) {
+	testkit.Gate(t)
 	t.Parallel()
 	server := redistest.Dedicated(t)
 	for name, tt := range shortCalls {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // numbered yields n jobs of queue q, with ids "0", "1", ...
@@ -196,6 +197,7 @@ func TestAnInputThatCannotBeEncodedIsNoErrorOfTheOthers(t *testing.T) {
 // 50,000 jobs, a million with KELPIE_TEST_LONG=1, take no more memory than the
 // read-ahead does.
 func TestAStreamOfAnyLengthNeedsBoundedMemory(t *testing.T) {
+	testkit.Gate(t)
 	jobs := 50_000
 	if os.Getenv("KELPIE_TEST_LONG") != "" {
 		jobs = 1_000_000

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // keyModel says who holds each unique key, by the rules of docs/guides/unique.md and docs/reference/job-rules.md.
@@ -226,6 +227,7 @@ func runKeyModel(t *testing.T, rt *rapid.T, edit map[string]func(string) string)
 }
 
 func TestUniqueKeysFollowTheModel(t *testing.T) {
+	testkit.Gate(t)
 	t.Parallel()
 	rapid.Check(t, func(rt *rapid.T) { runKeyModel(t, rt, nil) })
 }

@@ -136,6 +136,7 @@ func (w *world) lateness(q string, delay time.Duration) time.Duration {
 }
 
 func TestTrimContinuesUntilNothingIsLeft(t *testing.T) {
+	testkit.Gate(t)
 	w := onRedis(t)
 	const ended = 1050
 	w.enqueue("q", ended, queue.JobOptions{Retention: ms})

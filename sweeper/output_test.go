@@ -13,6 +13,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/rules/joboutput"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -40,6 +41,7 @@ func (w *world) completeWithOutput(q string, n int, retention time.Duration) (id
 }
 
 func TestTheSweeperMakesRoomInTheQueueWhoseOutputExpiresFirst(t *testing.T) {
+	testkit.Gate(t)
 	t.Parallel()
 	server := redistest.Dedicated(t)
 	w := newWorld(t, "kelpie", func() redis.UniversalClient { return server.Client(t) })

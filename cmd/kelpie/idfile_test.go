@@ -80,6 +80,7 @@ func (f idFiles) run(args string, ids []string) (printed []string, stderr string
 }
 
 func TestTheIDsOfAFileShareTheirScripts(t *testing.T) {
+	testkit.Gate(t)
 	t.Parallel()
 	f := newIDFiles(t)
 	ids := f.enqueue(1234, nil, "a", "b", "c")
