@@ -49,7 +49,7 @@ func (w *twin) enqueue(kind string, o JobOptions) any {
 	allowPush(w.c, q, w.short)
 	r.Queue = q
 	result := w.c.enqueuePrepared(w.ctx, &r)
-	if !errors.Is(result.Err, ErrQueueFull) {
+	if !errors.Is(result.Err, ErrQueueFull) && !errors.Is(result.Err, ErrDuplicate) {
 		w.ok(result.Err)
 	}
 	return fmt.Sprint(result)

@@ -184,6 +184,9 @@ func TestAWrongTypeFailsBeforeAnyWrite(t *testing.T) {
 				if name == "ends" {
 					continue // see TestJobsEndWithoutTheStream
 				}
+				if script == store.ReclaimScript && name == "progress" {
+					continue // see TestJobsAreRecoveredDespiteAForeignProgress
+				}
 				key := s.key(name)
 				if script == store.BeatScript || script == store.CondemnScript || script == store.RaiseScript || script == store.DefineScript || script == store.SyncScript {
 					key = s.c.store.Keys.Shared(name)
@@ -209,6 +212,19 @@ func TestAWrongTypeFailsBeforeAnyWrite(t *testing.T) {
 			if err := call(); err != nil || before == fmt.Sprint(s.snapshot()) {
 				t.Errorf("%s with all its keys wrote nothing: %v", script.Name, err)
 			}
+		}
+	})
+}
+
+// The recovery reads that key only to add a note to a dead job, which is not worth stopping for.
+func TestJobsAreRecoveredDespiteAForeignProgress(t *testing.T) {
+	both(t, func(t *testing.T, s *space) {
+		epoch, lock, got := s.furnish()
+		s.ok(s.rdb.Set(s.ctx, s.key("progress"), "foreign", 0).Err())
+		s.ok(s.calls(epoch, lock, got)["reclaim"]())
+		s.ok(s.rdb.Del(s.ctx, s.key("progress")).Err())
+		if job, err := s.c.Job(s.ctx, q, got[0].ID); err != nil || job.State != Waiting {
+			t.Errorf("the job is %s, want waiting: %v", job.State, err)
 		}
 	})
 }

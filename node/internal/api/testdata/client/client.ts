@@ -100,6 +100,7 @@ same((await ok(api.GET("/v1/queues/{queue}/groups", queue("pulled")))).groups.so
 // Schedules.
 const digest = { params: { path: { name: "digest" } } };
 await ok(api.PUT("/v1/schedules/{name}", { ...digest, body: { cron: "@yearly", kind: "a", queue: "mail", overlap: "skip" } }));
+same((await ok(api.POST("/v1/schedules/{name}/run-missed", digest))).runs, []);
 const run = await ok(api.POST("/v1/schedules/{name}/run", digest));
 same((await ok(api.GET("/v1/schedules/{name}", digest))).runs.some((r) => r.id === run.id), true);
 same((await ok(api.POST("/v1/schedules/{name}/pause", digest))).state, "paused");
