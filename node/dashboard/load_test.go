@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -145,9 +146,13 @@ func (l *load) beat(sessions int) {
 	})
 }
 
-func (l *load) firstByte(ctx context.Context, address string) (took time.Duration, size int64) {
+// firstByte loads a page, or with parts it fetches an update of these parts.
+func (l *load) firstByte(ctx context.Context, address string, parts ...string) (took time.Duration, size int64) {
 	r := must(http.NewRequestWithContext(ctx, "GET", l.url+address, nil))
 	r.Header.Set("Authorization", "Bearer "+l.token)
+	if parts != nil {
+		r.Header.Set("Kelpie-Part", strings.Join(parts, " "))
+	}
 	start := time.Now()
 	res, err := l.http.Do(r)
 	if took = time.Since(start); err == nil {
@@ -160,14 +165,21 @@ func (l *load) firstByte(ctx context.Context, address string) (took time.Duratio
 	return took, size
 }
 
-// browse lets three browsers refresh each page.
+var livePart = regexp.MustCompile(`id="([^"]+)"[^<>]* data-live`)
+
+// browse lets three browsers keep each page open. Like the dashboard's script, they ask for updates of the page's
+// live parts. A reload would cost more, because it reads a list of jobs anew.
 func (l *load) browse(addresses ...string) (stop func()) {
 	ctx, cancel := context.WithCancel(l.t.Context())
 	var browsers sync.WaitGroup
 	for _, address := range slices.Repeat(addresses, 3) {
+		var parts []string
+		for _, part := range livePart.FindAllStringSubmatch(l.get(address).want(200).body, -1) {
+			parts = append(parts, part[1])
+		}
 		browsers.Go(func() {
 			for ; ctx.Err() == nil; time.Sleep(500 * time.Millisecond) {
-				l.firstByte(ctx, address)
+				l.firstByte(ctx, address, parts...)
 			}
 		})
 	}
