@@ -46,6 +46,9 @@
 //   - To deduplicate, debounce or throttle jobs that have the same key, set JobOptions.Unique.
 //   - To enqueue a job on a cron schedule, call [Client.SetSchedule].
 //   - To get the result that the handler passes to [Job.Result], set JobOptions.Await and call [Await].
+//   - To keep the jobs of one tenant in order, or to share a queue fairly, set JobOptions.Group.
+//   - To start jobs that depend on each other, use package queue/flow.
+//   - To enqueue inside a transaction of your database, use package queue/outbox.
 //
 // # Run
 //

@@ -58,7 +58,7 @@ func (c *Client) Resume(ctx context.Context, queue string) error {
 	return c.queues.SetPause(ctx, "resume", queue, "0", "")
 }
 
-// MaxLimit is the largest value of Limits.Active, Limits.Capacity and Limits.DeadLimit.
+// MaxLimit is the largest value of Limits.Active, Limits.Capacity and Limits.DeadLimit: 1,000,000,000.
 const MaxLimit = jobdata.MaxActive
 
 // Limit sets the concurrency limit of a queue: how many of its jobs may be active at the same time, on all

@@ -100,7 +100,7 @@ const (
 	// MissedAfter is how late a tick may be before it counts as missed: see MissedPolicy.
 	MissedAfter = 10 * time.Second
 
-	// MaxSchedules is the largest number of schedules in one namespace.
+	// MaxSchedules is the largest number of schedules in one namespace: 10,000.
 	MaxSchedules = schedulestore.MaxSchedules
 
 	// MaxSchedulePayload is the largest payload of Schedule.Job, in bytes.

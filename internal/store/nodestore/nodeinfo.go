@@ -15,7 +15,7 @@ type NodeInfo struct {
 	// session when it restarts or was declared dead.
 	Session string `json:"session"`
 
-	// Version is the version of Kelpie that the node runs.
+	// Version is the version of the node's program. For a node in your own program, that is not Kelpie's version.
 	Version string `json:"version"`
 
 	// Gossip is the address at which the node gossips with other nodes, or "" if gossip is off.
