@@ -39,6 +39,8 @@ var (
 	ErrDead = errors.New("the job is dead")
 	// ErrNoQueue means that no queue with this name was ever used, or that it was removed.
 	ErrNoQueue = errors.New("no such queue")
+	// ErrNoSchedule means that no schedule has this name.
+	ErrNoSchedule = errors.New("no such schedule")
 	// ErrWrongState means that the current state does not allow the operation. For example, an active job cannot
 	// be rescheduled. Nothing was changed.
 	ErrWrongState = errors.New("not possible in this state")

@@ -129,8 +129,8 @@ func ConnectionLost(err error) bool {
 // decided reports whether err is one of Kelpie's own errors that imply a known outcome: either the reply was
 // understood, or nothing was sent.
 func decided(err error) bool {
-	for _, own := range []error{jobdata.ErrBadInput, jobdata.ErrExists, jobdata.ErrReserved, jobdata.ErrDuplicate, jobdata.ErrQueueFull, jobdata.ErrUnconfirmed, jobdata.ErrNoJob, jobdata.ErrNoQueue, jobdata.ErrWrongState, jobdata.ErrLockLost,
-		jobdata.ErrFormat, jobdata.ErrClosed, jobdata.ErrGone, jobdata.ErrStale, jobdata.ErrOvertaken, jobdata.ErrFull, jobdata.ErrReadOnly, jobdata.ErrCluster, jobdata.ErrRefused, jobdata.ErrDead, jobdata.ErrCancelled} {
+	for _, own := range []error{jobdata.ErrBadInput, jobdata.ErrExists, jobdata.ErrReserved, jobdata.ErrDuplicate, jobdata.ErrQueueFull, jobdata.ErrUnconfirmed, jobdata.ErrNoJob, jobdata.ErrNoQueue, jobdata.ErrNoSchedule,
+		jobdata.ErrWrongState, jobdata.ErrLockLost, jobdata.ErrFormat, jobdata.ErrClosed, jobdata.ErrGone, jobdata.ErrStale, jobdata.ErrOvertaken, jobdata.ErrFull, jobdata.ErrReadOnly, jobdata.ErrCluster, jobdata.ErrRefused, jobdata.ErrDead, jobdata.ErrCancelled} {
 		if errors.Is(err, own) {
 			return true
 		}
