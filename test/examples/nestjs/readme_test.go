@@ -46,7 +46,7 @@ func TestAChaosRunPasses(t *testing.T) {
 }
 
 func TestTheUnitTestsPass(t *testing.T) {
-	s := openShop(t)
+	s := openShopAlone(t) // "npm test" compiles again, so a program that starts meanwhile could load an empty file
 	out := s.awaitExit(s.start("test", command(t, "npm test")), 0)
 	if !regexp.MustCompile(`pass [1-9]\d+\n`).MatchString(out) {
 		t.Errorf("too few tests have run:\n%s", out)

@@ -34,12 +34,18 @@ type shop struct {
 
 func read(name string) string { return string(testkit.Must(os.ReadFile(name))) }
 
+// openShop makes the test a parallel one, and starts a database and a node for it.
 func openShop(t *testing.T) *shop {
+	t.Parallel()
+	return openShopAlone(t)
+}
+
+// openShopAlone is openShop for a test that changes the example's folder, which all tests share.
+func openShopAlone(t *testing.T) *shop {
 	dir := os.Getenv("KELPIE_TEST_NESTJS")
 	if dir == "" {
 		t.Skip("needs the built example: run .ci/run nestjs-example")
 	}
-	t.Parallel()
 	open := func(url string) (*sql.DB, error) { return sql.Open("pgx", url) }
 	s := &shop{t: t, dir: dir, postgres: testdb.Postgres(t, open), group: testdb.Group(t)}
 	s.db = testkit.Must(open(s.postgres.URL))
