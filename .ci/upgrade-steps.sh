@@ -8,3 +8,5 @@ upgrade_step "compare a Python task's outbox row" clients/python/tests/test_exam
 upgrade_step 'Replace these type names' docs/guides/long-jobs.md 's/ResumableJob/Job/'
 upgrade_step 'Replace these type names' examples/nestjs/src/mail/newsletter.ts 's/ResumableJob/Job/'
 upgrade_step 'Replace these type names' examples/nestjs/src/kelpie/handles.ts 's/ResumableHandler/Handler/'
+upgrade_step 'Replace these type names' clients/typescript/test/types.ts 's/ResumableHandler, ResumableJob, Worker, WritingJob/Worker/; s/(Resumable|Writing)(Job|Handler)/\2/g'
+upgrade_step 'to that object, or cast it' clients/typescript/test/types.ts 's/job satisfies Job/job as Job<{ file: string }>/'
