@@ -29,10 +29,16 @@ engine
 host=$(machine)
 say "a Docker engine, and the image of a host"
 current=$(package 9.0.1 .)
-previous='' client=''
+previous='' previous_source='' client=''
 case " $* " in
-*" -three failovers "* | *" -three production "* | *" -three secure "*)
-	case " $* " in *" secure "*) previous=$(released) ;; esac
+*" -three failovers "* | *" -three production "* | *" -three secure "* | *" -three upgrade "*)
+	case " $* " in *" secure "* | *" upgrade "*) previous=$(released) ;; esac
+	if [[ " $* " == *" upgrade "* ]]; then
+		previous_source=$own/last
+		rm -rf "$previous_source"
+		sh .ci/released.sh source "$previous_source"
+		quietly last-client sh "$previous_source/.ci/clients.sh" build typescript
+	fi
 	quietly client sh .ci/clients.sh build typescript
 	client=$(ls -t "$PWD"/dist/kelpiehq-client-*.tgz | head -n 1) ;;
 *" -three keeper "* | *" -three hazards "* | *" -three commands "* | *" -three interrupts "* | *" -three settings "* | *" -three cron "* | *" -three outage "*) previous=$(released) ;;
@@ -43,4 +49,4 @@ case " $* " in
 	previous=$(released) ;;
 esac
 say "the packages"
-GOTEST_REPEAT=".ci/deploy.sh $*" sh .ci/test.sh -v -timeout 60m ./test/hosts -image "$host" -package "$current" -previous "$previous" -client "$client" "$@"
+GOTEST_REPEAT=".ci/deploy.sh $*" sh .ci/test.sh -v -timeout 60m ./test/hosts -image "$host" -package "$current" -previous "$previous" -previous-source "$previous_source" -client "$client" "$@"

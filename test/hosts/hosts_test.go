@@ -35,14 +35,15 @@ import (
 
 // options are the flags of the test.
 type options struct {
-	image      string // of the hosts
-	current    string // the package under test
-	previous   string // the package of the last release
-	three      string // a part of the test on three machines, in place of the scenarios
-	typeScript string // the packed client for TypeScript
-	scenarios  string // "1,2,5"; empty: all
-	full       bool   // five rounds, and outages of their full length
-	keep       bool   // leave the hosts
+	image          string // of the hosts
+	current        string // the package under test
+	previous       string // the package of the last release
+	previousSource string // the source of that release, with its packed client for TypeScript in dist
+	three          string // a part of the test on three machines, in place of the scenarios
+	typeScript     string // the packed client for TypeScript
+	scenarios      string // "1,2,5"; empty: all
+	full           bool   // five rounds, and outages of their full length
+	keep           bool   // leave the hosts
 }
 
 var flags options
@@ -51,9 +52,10 @@ func init() {
 	flag.StringVar(&flags.image, "image", "kelpie-test/host", "image of the hosts")
 	flag.StringVar(&flags.current, "package", "", "the .deb under test; without it no host is started")
 	flag.StringVar(&flags.previous, "previous", "", "the .deb of the last release, for scenario 3 and -three keeper")
+	flag.StringVar(&flags.previousSource, "previous-source", "", "the source of the last release, for -three upgrade")
 	flag.StringVar(&flags.scenarios, "scenarios", "", "only these, such as 1,4")
 	flag.StringVar(&flags.three, "three", "", "test three machines instead: a part such as install or settings")
-	flag.StringVar(&flags.typeScript, "client", "", "the .tgz of the client for TypeScript, for -three failovers, production and secure")
+	flag.StringVar(&flags.typeScript, "client", "", "the .tgz of the client for TypeScript, for -three failovers, production, secure and upgrade")
 	flag.BoolVar(&flags.full, "full", false, "five rounds of rolling restarts, outages of 30 and 60 s")
 	flag.BoolVar(&flags.keep, "keep", false, "leave the hosts running at the end")
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -21,7 +22,10 @@ func (t *three) production(ctx context.Context) {
 	t.follow(ctx, "1. Install Kelpie", 0)
 	t.connect(ctx)
 	t.follow(ctx, "2. Make two tokens", 0)
-	tryAll(t.apps, func(h *host) { t.copyApplication(ctx, h) })
+	tryAll(t.apps, func(h *host) {
+		copyApplication(ctx, h)
+		installClients(ctx, h, ".", t.typeScript)
+	})
 	t.followForEachStack(ctx, "3. Start the worker", 2)
 	c := &customers{servers: t.startWebServers(ctx)}
 	t.stopLoad = inBackground(ctx, c.run)
@@ -46,16 +50,21 @@ func (t *three) followForEachStack(ctx context.Context, heading string, n int) {
 }
 
 // copyApplication fills /srv/app. The host gets the Node.js of this machine, as Debian's is too old.
-func (t *three) copyApplication(ctx context.Context, h *host) {
+func copyApplication(ctx context.Context, h *host) {
 	h.sh(ctx, "mv %s /usr/bin/node", h.send(ctx, command(ctx, "", "node", "--print", "process.execPath")))
-	h.sh(ctx, `mv %s /srv/app
-		cd /srv/app
-		python3 -m venv --without-pip .venv
+	h.sh(ctx, "mv %s /srv/app; python3 -m venv --without-pip /srv/app/.venv", h.send(ctx, "test/hosts/testdata/app"))
+}
+
+// installClients gives the application the Python client of a source tree, and a packed TypeScript client. It
+// replaces those that the application had.
+func installClients(ctx context.Context, h *host, source, typeScript string) {
+	h.sh(ctx, `cd /srv/app
+		rm -rf .venv/lib/python3*/site-packages/kelpie node_modules
 		mv %s .venv/lib/python3*/site-packages
 		mkdir -p node_modules/@kelpiehq/client
 		tar -xzf %s --strip-components 1 -C node_modules/@kelpiehq/client
 		chmod -R a+rX .`,
-		h.send(ctx, "test/hosts/testdata/app"), h.send(ctx, "clients/python/src/kelpie"), h.send(ctx, t.typeScript))
+		h.send(ctx, filepath.Join(source, "clients/python/src/kelpie")), h.send(ctx, typeScript))
 }
 
 // startWebServers returns their addresses, once each has enqueued and cancelled a job.
@@ -159,13 +168,7 @@ func (t *three) allOrdersDone(ctx context.Context, c *customers) {
 	}
 	t.info("longest enqueue", round(c.longest))
 	for _, name := range []string{"default", "receipts"} {
-		await(ctx, "end of the jobs in "+name, time.Minute, 200*time.Millisecond, func() bool {
-			q := must(t.client.Queue(ctx, name))
-			return q.Waiting+q.Delayed+q.Active == 0
-		})
-		totals := must(t.client.Queue(ctx, name)).Totals
-		t.add("completed in "+name, fmt.Sprint(totals.Completed), fmt.Sprint(len(orders)), int(totals.Completed) == len(orders))
-		t.none("failed or stalled attempts in "+name, int(totals.Failed+totals.Stalled))
+		t.allCompleted(ctx, name, int64(len(orders)))
 	}
 	counts := t.receipts(ctx)
 	t.none("orders without exactly one receipt", len(slices.DeleteFunc(orders, func(id string) bool { return counts[id] == 1 })))

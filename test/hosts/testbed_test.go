@@ -60,7 +60,7 @@ func prove(ctx context.Context, o options, out io.Writer) bool {
 	for i := range 3 {
 		b.nodes = append(b.nodes, &host{fmt.Sprintf("vm%d", i+1), fmt.Sprintf("10.231.47.1%d", i+1)})
 	}
-	if o.three == "production" {
+	if o.three == "production" || o.three == "upgrade" {
 		b.apps = appHosts
 	}
 	b.dir = must(os.MkdirTemp("", "kelpie-prove-"))
