@@ -31,6 +31,7 @@ jobs:
           - deploy-packages
           - deploy-hosts
           - deploy-machines
+          - deploy-upgrades
           - deploy-commands
           - deploy-interrupts
     steps:
