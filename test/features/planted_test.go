@@ -25,7 +25,9 @@ var bugs = []struct {
 	{"a cancel of many jobs begins at the front", "behind the gap", []testkit.Edit{
 		{File: "queue/bulkrun.go", Old: "case strict:", New: "case strict && false:"}}},
 	{"the overview misses stuck jobs", "the overview is silent", []testkit.Edit{
-		{File: "internal/ops/overview/table.go", Old: "exceptLines(j.stuckProblems(j.found))", New: "nil"}}},
+		{File: "internal/ops/overview/table.go", Old: "exceptLines(j.stuckProblems(j.found))", New: "nil"},
+		// The rule for a queue that stands still would otherwise report these jobs instead.
+		{File: "internal/ops/overview/table.go", Old: "eachQueue((*judgement).stalled)", New: "eachQueue()"}}},
 	{"an edit moves the job of a flow", "leaves its queue", []testkit.Edit{
 		{File: "internal/store/lua/edit.lua", Old: "(moves or renames or payload_of", New: "(renames or payload_of"}}},
 	{"a bad row holds nothing back", "which was sent before it", []testkit.Edit{
