@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"iter"
 	"slices"
 	"time"
 
@@ -73,28 +74,29 @@ func (c *Client) DeadGroups(ctx context.Context, f Filter, queues ...string) (De
 			return DeadGroups{}, err
 		}
 	}
+	for _, q := range queues {
+		if err := checkState(q, Dead); err != nil {
+			return DeadGroups{}, err
+		}
+	}
 	var out DeadGroups
 	var broken []error
 	var away store.AwayError
-	for _, q := range queues {
-		err := c.groupDead(ctx, q, &f, &out)
-		if c.store.SkipAway(&away, q, err) {
-			continue
+	for s := range c.countDead(ctx, queues, &f, &out) {
+		switch {
+		case s.Err == nil:
+			out.add(s.Queue, s.Causes)
+		case errors.Is(s.Err, ErrWrongType):
+			broken = append(broken, s.Err)
+		case !c.store.SkipAway(&away, s.Queue, s.Err):
+			return DeadGroups{}, s.Err
 		}
-		if err != nil && !errors.Is(err, ErrWrongType) {
-			return DeadGroups{}, err
-		}
-		broken = append(broken, err)
 	}
 	return out, errors.Join(append(broken, away.OrNil())...)
 }
 
-// groupDead adds the groups of one queue to out, and then keeps only the largest groups there.
-func (c *Client) groupDead(ctx context.Context, queue string, f *Filter, out *DeadGroups) error {
-	causes, err := c.countDead(ctx, queue, f, out)
-	if err != nil {
-		return err
-	}
+// add adds the groups of one queue, and then keeps only the largest groups.
+func (out *DeadGroups) add(queue string, causes deadstore.Tally) {
 	for _, cause := range causes {
 		out.Groups = append(out.Groups, DeadGroup{
 			Cause: cause.Code, Queue: queue, Kind: cause.Kind, Error: cause.Text, Jobs: cause.Jobs,
@@ -108,18 +110,26 @@ func (c *Client) groupDead(ctx context.Context, queue string, f *Filter, out *De
 		out.MoreGroups, out.MoreJobs = out.MoreGroups+1, out.MoreJobs+g.Jobs
 	}
 	out.Groups = slices.Clone(out.Groups[:min(len(out.Groups), listedGroups)])
-	return nil
 }
 
-// countDead counts the matching dead jobs of one queue by cause. Once it has found maxCauses causes, each job with
-// a further cause counts as a group of its own in out.MoreGroups.
-func (c *Client) countDead(ctx context.Context, queue string, f *Filter, out *DeadGroups) (deadstore.Tally, error) {
+// countDead counts the matching dead jobs of each queue by cause.
+func (c *Client) countDead(ctx context.Context, queues []string, f *Filter, out *DeadGroups) iter.Seq[deadstore.Summary] {
 	if !f.reads() {
-		if err := checkState(queue, Dead); err != nil {
-			return nil, err
-		}
-		return deadstore.Count(ctx, c.store, queue)
+		return deadstore.Count(ctx, c.store, queues)
 	}
+	return func(yield func(deadstore.Summary) bool) {
+		for _, q := range queues {
+			causes, err := c.countMatching(ctx, q, f, out)
+			if !yield(deadstore.Summary{Queue: q, Causes: causes, Err: err}) {
+				return
+			}
+		}
+	}
+}
+
+// countMatching reads the dead jobs of one queue, and counts the matching jobs by cause. Once it has found maxCauses
+// causes, each job with a further cause counts as a group of its own in out.MoreGroups.
+func (c *Client) countMatching(ctx context.Context, queue string, f *Filter, out *DeadGroups) (deadstore.Tally, error) {
 	causes := deadstore.Tally{}
 	for r, err := range c.Search(ctx, queue, Dead, *f) {
 		if err != nil {

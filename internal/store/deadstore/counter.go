@@ -12,7 +12,6 @@
 package deadstore
 
 import (
-	"context"
 	_ "embed"
 	"fmt"
 	"slices"
@@ -38,19 +37,6 @@ var (
 	Script = store.NewScript("count", source)
 	Keys   = []string{"dead", "jobs", "tries", "meta", "saved", "causes"}
 )
-
-// Count returns the causes of all dead jobs of a queue.
-func Count(ctx context.Context, s *store.Store, queue string) (Tally, error) {
-	var c Counter
-	for c.Begin(); !c.IsDone(); {
-		r, err := Script.Run(ctx, s.Redis, s.Keys.List(queue, Keys), append([]any{"strict", len(Keys)}, c.Request()...))
-		if err != nil {
-			return nil, store.Wrap("group", queue, "", err)
-		}
-		c.Apply(r.List(2).List(0))
-	}
-	return c.Tally(), nil
-}
 
 // Counter brings the counts of one queue up to date, in a pass of short steps. It does no I/O, so that the overview
 // can send the steps of many queues in one call: it passes Request to Script, and the reply to Apply.

@@ -1,0 +1,104 @@
+package deadstore
+
+import (
+	"context"
+	"iter"
+	"slices"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+// Most queues have no dead jobs, or the same ones as at the last summary. The pass of such a queue is over after its
+// first two steps, load and check. On three machines each round trip waits for the disks of the replicas, so these
+// two steps of many queues share a pipeline. The later steps read jobs, and a pipeline of them would keep Redis from
+// serving other clients. So they are sent one at a time.
+
+const sharedSteps = 2
+
+// Summary contains the causes of a queue's dead jobs, or else the error that prevented their count.
+type Summary struct {
+	Queue  string
+	Causes Tally
+	Err    error
+}
+
+// Count yields a summary of all dead jobs for each queue, in the order of the queues.
+func Count(ctx context.Context, s *store.Store, queues []string) iter.Seq[Summary] {
+	return func(yield func(Summary) bool) {
+		for some := range slices.Chunk(queues, store.QueuesAtOnce) {
+			passes := make([]*pass, len(some))
+			for i, queue := range some {
+				passes[i] = &pass{queue: queue, keys: s.Keys.List(queue, Keys)}
+				passes[i].Begin()
+			}
+			for range sharedSteps {
+				stepTogether(ctx, s, passes)
+			}
+			for i, p := range passes {
+				passes[i] = nil // the counts of a queue can be large
+				if !yield(p.finish(ctx, s)) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// pass is the counter of one queue. It does no further step after an error.
+type pass struct {
+	Counter
+	queue string
+	keys  []string
+	err   error
+}
+
+func (p *pass) args() []any { return append([]any{"strict", len(Keys)}, p.Request()...) }
+
+func (p *pass) take(r store.Reply, err error) {
+	if p.err = err; err == nil {
+		p.Apply(r.List(2).List(0))
+	}
+}
+
+// stepAlone does the next step in a round trip of its own.
+func (p *pass) stepAlone(ctx context.Context, s *store.Store) {
+	p.take(Script.Run(ctx, s.Redis, p.keys, p.args()))
+}
+
+// stepTogether does the next step of these passes in one round trip, unless they have failed.
+func stepTogether(ctx context.Context, s *store.Store, passes []*pass) {
+	passes = slices.DeleteFunc(slices.Clone(passes), func(p *pass) bool { return p.err != nil })
+	pipe, calls := s.Pipeline(), make([]*redis.Cmd, len(passes))
+	for i, p := range passes {
+		calls[i] = pipe.EvalSha(ctx, Script.Lua().Hash(), p.keys, p.args()...)
+	}
+	store.SendPipeline(ctx, pipe)
+	var notRun []*pass
+	for i, p := range passes {
+		switch err := calls[i].Err(); {
+		case store.IsNoScript(err):
+			notRun = append(notRun, p)
+		case err != nil:
+			p.err = err
+		default:
+			p.take(store.ParseReply(Script.Name, calls[i].Val()))
+		}
+	}
+	if len(notRun) > 0 { // Redis does not know the script yet, and learns it from a single call
+		notRun[0].stepAlone(ctx, s)
+		stepTogether(ctx, s, notRun[1:])
+	}
+}
+
+// finish does the remaining steps.
+func (p *pass) finish(ctx context.Context, s *store.Store) Summary {
+	for p.err == nil && !p.IsDone() {
+		p.stepAlone(ctx, s)
+	}
+	if p.err != nil {
+		return Summary{Queue: p.queue, Err: store.Wrap("group", p.queue, "", p.err)}
+	}
+	return Summary{Queue: p.queue, Causes: p.Tally()}
+}
