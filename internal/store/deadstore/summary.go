@@ -57,7 +57,8 @@ type pass struct {
 func (p *pass) args() []any { return append([]any{"strict", len(Keys)}, p.Request()...) }
 
 func (p *pass) take(r store.Reply, err error) {
-	if p.err = err; err == nil {
+	p.err = err
+	if err == nil {
 		p.Apply(r.List(2).List(0))
 	}
 }
