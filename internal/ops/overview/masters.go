@@ -7,8 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -101,22 +99,15 @@ func surveyEach(ctx context.Context, s *store.Store, script *store.Script, funct
 	if queues = first(queues, pipelineSize); function == "dead" { // each call may take a millisecond
 		queues = first(queues, 3)
 	}
-	pipe, calls := s.Pipeline(), make([]*redis.Cmd, len(queues))
+	names := make([]string, len(queues))
 	for i, q := range queues {
-		calls[i] = script.Lua().EvalSha(ctx, pipe, s.Keys.List(q.Name, keyNames), argsOf(i)...)
+		names[i] = q.Name
 	}
-	store.SendPipeline(ctx, pipe)
+	results, errs := s.RunEach(ctx, script, names, keyNames, argsOf)
 	for i, q := range queues {
-		var r store.Reply
-		value, err := calls[i].Result()
-		if store.IsNoScript(err) {
-			r, err = script.Run(ctx, s.Cluster, s.Keys.List(q.Name, keyNames), argsOf(i))
-		} else if err == nil {
-			r, err = store.ParseReply("survey", value)
-		}
-		switch err = store.WrapError("read queues", err); {
+		switch err := store.WrapError("read queues", errs[i]); {
 		case err == nil:
-			replies, q.Away = append(replies, r.List(2)...), q.Away && function != "counts"
+			replies, q.Away = append(replies, results[i].List(2)...), q.Away && function != "counts"
 		case s.IsMasterAway(err):
 			replies, q.Away, q.Broken, q.Counting, q.changed = append(replies, nil), true, true, false, false
 		default:

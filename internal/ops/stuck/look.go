@@ -32,8 +32,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -243,33 +241,11 @@ func (s *Search) Step(ctx context.Context, st *store.Store, served Served, name 
 // StepAll makes a Step of the searches of several queues, and returns the error of each. searches[i] belongs
 // to names[i]. The first commands of all steps share one round trip, so pass a few hundred queues at most.
 func StepAll(ctx context.Context, st *store.Store, served Served, names []string, searches []*Search) []error {
-	calls := make([]*redis.Cmd, len(names))
-	send := func(from int) {
-		pipe := st.Pipeline()
-		for i := from; i < len(names); i++ {
-			if calls[i] == nil || store.IsNoScript(calls[i].Err()) {
-				calls[i] = lookScript.Lua().EvalSha(ctx, pipe, st.Keys.List(names[i], lookKeys), lookArgs(searches[i].next())...)
-			}
-		}
-		store.SendPipeline(ctx, pipe)
-	}
-	send(0)
-	errs := make([]error, len(names))
+	replies, errs := st.RunEach(ctx, lookScript, names, lookKeys, func(i int) []any { return lookArgs(searches[i].next()) })
 	for i, name := range names {
-		at, known := searches[i].next()
-		if store.IsNoScript(calls[i].Err()) { // this call teaches the script to the queue's master, for the other queues too
-			calls[i] = lookScript.Lua().Eval(ctx, st.Redis, st.Keys.List(name, lookKeys), lookArgs(at, known)...)
-			if calls[i].Err() == nil {
-				send(i + 1)
-			}
-		}
-		value, err := calls[i].Result()
-		var reply store.Reply
+		err := errs[i]
 		if err == nil {
-			reply, err = store.ParseReply(lookScript.Name, value)
-		}
-		if err == nil {
-			err = searches[i].finishStep(ctx, st, served, name, reply)
+			err = searches[i].finishStep(ctx, st, served, name, replies[i])
 		}
 		errs[i] = store.Wrap("read", name, "", err)
 	}

@@ -5,8 +5,6 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -30,7 +28,7 @@ func Count(ctx context.Context, s *store.Store, queues []string) iter.Seq[Summar
 		for some := range slices.Chunk(queues, store.QueuesAtOnce) {
 			passes := make([]*pass, len(some))
 			for i, queue := range some {
-				passes[i] = &pass{queue: queue, keys: s.Keys.List(queue, Keys)}
+				passes[i] = &pass{queue: queue}
 				passes[i].Begin()
 			}
 			for range sharedSteps {
@@ -50,7 +48,6 @@ func Count(ctx context.Context, s *store.Store, queues []string) iter.Seq[Summar
 type pass struct {
 	Counter
 	queue string
-	keys  []string
 	err   error
 }
 
@@ -63,40 +60,24 @@ func (p *pass) take(r store.Reply, err error) {
 	}
 }
 
-// stepAlone does the next step in a round trip of its own.
-func (p *pass) stepAlone(ctx context.Context, s *store.Store) {
-	p.take(Script.Run(ctx, s.Redis, p.keys, p.args()))
-}
-
 // stepTogether does the next step of these passes in one round trip, unless they have failed.
 func stepTogether(ctx context.Context, s *store.Store, passes []*pass) {
 	passes = slices.DeleteFunc(slices.Clone(passes), func(p *pass) bool { return p.err != nil })
-	pipe, calls := s.Pipeline(), make([]*redis.Cmd, len(passes))
+	queues := make([]string, len(passes))
 	for i, p := range passes {
-		calls[i] = pipe.EvalSha(ctx, Script.Lua().Hash(), p.keys, p.args()...)
+		queues[i] = p.queue
 	}
-	store.SendPipeline(ctx, pipe)
-	var notRun []*pass
+	replies, errs := s.RunEach(ctx, Script, queues, Keys, func(i int) []any { return passes[i].args() })
 	for i, p := range passes {
-		switch err := calls[i].Err(); {
-		case store.IsNoScript(err):
-			notRun = append(notRun, p)
-		case err != nil:
-			p.err = err
-		default:
-			p.take(store.ParseReply(Script.Name, calls[i].Val()))
-		}
-	}
-	if len(notRun) > 0 { // Redis does not know the script yet, and learns it from a single call
-		notRun[0].stepAlone(ctx, s)
-		stepTogether(ctx, s, notRun[1:])
+		p.take(replies[i], errs[i])
 	}
 }
 
-// finish does the remaining steps.
+// finish does the remaining steps, each in a round trip of its own.
 func (p *pass) finish(ctx context.Context, s *store.Store) Summary {
+	keys := s.Keys.List(p.queue, Keys)
 	for p.err == nil && !p.IsDone() {
-		p.stepAlone(ctx, s)
+		p.take(Script.Run(ctx, s.Redis, keys, p.args()))
 	}
 	if p.err != nil {
 		return Summary{Queue: p.queue, Err: store.Wrap("group", p.queue, "", p.err)}

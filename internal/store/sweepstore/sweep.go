@@ -213,24 +213,10 @@ func (c Store) Trim(ctx context.Context, queue string, epoch int64, from TrimCur
 // TrimMany is Trim for several queues in one round trip, with a cursor, result and error for
 // each. It blocks other Redis clients meanwhile, so pass few queues.
 func (c Store) TrimMany(ctx context.Context, queues []string, epoch int64, from []TrimCursor) ([]Trimmed, []error) {
-	pipe := c.Pipeline()
-	calls := make([]*redis.Cmd, len(queues))
+	replies, errs := c.RunEach(ctx, store.TrimScript, queues, store.TrimScript.Keys, func(i int) []any { return trimArgs(queues[i], epoch, from[i]) })
+	out := make([]Trimmed, len(queues))
 	for i, q := range queues {
-		calls[i] = store.TrimScript.Lua().EvalSha(ctx, pipe, c.Keys.List(q, store.TrimScript.Keys), trimArgs(q, epoch, from[i])...)
-	}
-	store.SendPipeline(ctx, pipe)
-	out, errs := make([]Trimmed, len(queues)), make([]error, len(queues))
-	for i, q := range queues {
-		v, err := calls[i].Result()
-		if store.IsNoScript(err) { // nothing ran; Trim sends the script's source
-			out[i], errs[i] = c.Trim(ctx, q, epoch, from[i])
-			continue
-		}
-		var r store.Reply
-		if err == nil {
-			r, err = store.ParseReply(store.TrimScript.Name, v)
-		}
-		out[i], errs[i] = trimmed(c.CheckFence(store.TrimScript, q, r, err))
+		out[i], errs[i] = trimmed(c.CheckFence(store.TrimScript, q, replies[i], errs[i]))
 	}
 	return out, errs
 }
