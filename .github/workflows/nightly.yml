@@ -22,6 +22,7 @@ jobs:
       matrix:
         suite:
           - go-tests
+          - go-engines
           - go-races
           - chaos-jobs
           - chaos-machines
