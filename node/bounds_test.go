@@ -121,6 +121,46 @@ func TestBlameAnOldWorkerIsNoNewcomerAtARestartedNode(t *testing.T) {
 	})
 }
 
+func TestBlameOnlyAWorkerThatCanGetTheCrashingJobsIsANewcomer(t *testing.T) {
+	testkit.Gate(t)
+	inFleet(t, 1, func(t *testing.T, f *testFleet) {
+		n := f.gateway("a")
+		f.crashAs(n, "sick", 2)
+		for range 3 {
+			n.Lease(t, func(r *pull.Request) { r.Worker, r.Kinds, r.Wait = "other-kind", []string{"mail"}, time.Second })
+			n.Lease(t, func(r *pull.Request) { r.Worker, r.Queues, r.Wait = "other-queue", []string{"mail"}, time.Second })
+			n.Lease(t, func(r *pull.Request) { r.Worker, r.Kinds, r.Wait = "same-kind", []string{"mail", "raw"}, time.Second })
+		}
+		if got := f.streakOf(blame.Newcomers).Members; !slices.Equal(got, []blame.Taker{blame.Worker("same-kind")}) {
+			t.Errorf("the newcomers are %v", got)
+		}
+	})
+}
+
+// A worker that keeps its name begins a streak of the newcomers too. That streak has no members, and so nobody to
+// report, even while another kind has newcomers.
+func TestBlameNewcomersAreReportedOnlyForTheirOwnKind(t *testing.T) {
+	testkit.Gate(t)
+	inFleet(t, 1, func(t *testing.T, f *testFleet) {
+		n := f.gateway("a")
+		f.crashAs(n, "sick", 2)
+		for _, worker := range []string{"vm1:100", "vm1:101"} {
+			f.enqueue("mail", "", queue.JobOptions{MaxAttempts: 1})
+			claims := n.Lease(t, func(r *pull.Request) { r.Worker, r.Kinds = worker, []string{"mail"} })
+			testkit.Must(n.sessions.Leases().Settle(t.Context(), []pull.Settlement{{Lease: pull.LeaseOf(claims[0]), Crash: errCrash}}))
+			pass(2 * time.Second)
+		}
+		n.Lease(t, func(r *pull.Request) { r.Worker, r.Kinds, r.Wait = "vm1:102", []string{"mail"}, 2*time.Second })
+		var reported []string
+		for _, b := range n.breakers.Report() {
+			reported = append(reported, b.Kind+" "+b.Worker)
+		}
+		if slices.Sort(reported); !slices.Equal(reported, []string{"mail vm1:*", "raw sick"}) {
+			t.Errorf("the node reports %q", reported)
+		}
+	})
+}
+
 func TestBlameASickWorkerGetsNoLastAttemptRightAfterAnOutage(t *testing.T) {
 	testkit.Gate(t)
 	for _, outage := range []time.Duration{25 * time.Second, 3 * time.Minute} {

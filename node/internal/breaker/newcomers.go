@@ -74,8 +74,8 @@ func (s *Set) acting(b *breaker) *breaker {
 	if !shared.streak.DecidesFor(b.id) {
 		return b
 	}
-	if b.seenAt.After(shared.seenAt) {
-		shared.seenAt = b.seenAt
+	if b.seenAt.After(shared.memberSeenAt) {
+		shared.memberSeenAt = b.seenAt
 	}
 	return shared
 }

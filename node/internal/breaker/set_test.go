@@ -49,8 +49,8 @@ func TestJobsThatNeverFailCostNoCall(t *testing.T) {
 		end(s, nil)
 	}
 	c := &jobrun.Claim{Info: jobrun.Info{Queue: "default", Kind: "mail", Attempt: 1, MaxAttempts: 5}}
-	if !s.Admit(c, 0) || s.Limits("").Kinds != nil || s.Watches("mail") {
-		t.Errorf("admitted: %v, limits: %v, watched: %v; want no restriction", s.Admit(c, 0), s.Limits("").Kinds, s.Watches("mail"))
+	if !s.Admit(c, 0) || s.Limits("", nil).Kinds != nil || s.Watches("mail") {
+		t.Errorf("admitted: %v, limits: %v, watched: %v; want no restriction", s.Admit(c, 0), s.Limits("", nil).Kinds, s.Watches("mail"))
 	}
 	if dials() > 0 {
 		t.Error("the breakers have called Redis")

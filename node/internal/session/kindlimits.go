@@ -62,7 +62,7 @@ func (f *fetcher) othersTakeAll(kinds []string) bool {
 
 // withBreakers adds the limits of the node's own breakers to those of a request.
 func (f *fetcher) withBreakers(limits map[string]int) map[string]int {
-	all := f.breakers.Limits("").Kinds[f.queue]
+	all := f.breakers.Limits("", nil).Kinds[f.queue]
 	if all == nil {
 		return limits
 	}
