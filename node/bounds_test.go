@@ -155,7 +155,8 @@ func TestBlameNewcomersAreReportedOnlyForTheirOwnKind(t *testing.T) {
 		for _, b := range n.breakers.Report() {
 			reported = append(reported, b.Kind+" "+b.Worker)
 		}
-		if slices.Sort(reported); !slices.Equal(reported, []string{"mail vm1:*", "raw sick"}) {
+		slices.Sort(reported)
+		if !slices.Equal(reported, []string{"mail vm1:*", "raw sick"}) {
 			t.Errorf("the node reports %q", reported)
 		}
 	})
