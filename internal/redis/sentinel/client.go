@@ -103,8 +103,8 @@ func HandleOf(rdb any) (h *Handle) {
 // Confirms reports whether the client confirms replies. h may be nil.
 func (h *Handle) Confirms() bool { return h != nil && Confirms(h.address.Master) }
 
-// Master returns the address of the master, or "" while the process has no connection to it. It
-// does no I/O, and h may be nil.
+// Master returns the address of the master, or "" while the process is not asking the Sentinels or has no answer
+// yet. It does no I/O, and h may be nil.
 func (h *Handle) Master() string {
 	if h == nil {
 		return ""
@@ -159,6 +159,7 @@ func (h *Handle) dialMaster(ctx context.Context, _, _ string) (net.Conn, error) 
 		if err == nil {
 			return h.track(conn, m), nil
 		}
+		h.watch.linger(h)
 		if isWrongAuthority(err) {
 			return nil, dialError(fmt.Errorf("the master %s: %w", m.addr, err))
 		}

@@ -244,6 +244,39 @@ func TestCallsWaitForTheNextMaster(t *testing.T) {
 	}
 }
 
+// sentinelConnections returns how many connections the Sentinels have accepted together.
+func (s *servers) sentinelConnections() (sum int) {
+	for _, addr := range s.addrs {
+		sum += testkit.Must(strconv.Atoi(s.admin(addr).InfoMap(s.t.Context(), "stats").Item("Stats", "total_connections_received")))
+	}
+	return sum
+}
+
+func TestCallsDuringAnOutageShareTheirConnectionsToTheSentinels(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{confirmed, plain} {
+		t.Run(name, func(t *testing.T) {
+			const calls = 100
+			s := start(t, name)
+			for _, server := range s.Servers() {
+				server.Kill()
+			}
+			// After as many failed dials as the pool has places, go-redis fails a call without a dial. Both cases count.
+			rdb := testkit.Must(queue.Connect(s.URL(), s.tune, func(o *redis.Options) { o.PoolSize = calls / 2 }))
+			defer rdb.Close()
+			before := s.sentinelConnections()
+			for range calls {
+				if rdb.Exists(t.Context(), "none").Err() == nil {
+					t.Fatal("a call has succeeded without a server")
+				}
+			}
+			if n := s.sentinelConnections() - before; n > calls/4 {
+				t.Errorf("%d calls have opened %d connections to the Sentinels", calls, n)
+			}
+		})
+	}
+}
+
 func TestAUserWhoCannotConfirmIsRefusedBeforeItWrites(t *testing.T) {
 	s, ctx := start(t, confirmed), t.Context()
 	admin := s.admin(s.master.Addr())

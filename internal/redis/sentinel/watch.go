@@ -22,10 +22,13 @@ import (
 const (
 	askEvery   = 500 * time.Millisecond
 	retryEvery = 200 * time.Millisecond // the pause after a Sentinel has not answered
+
+	// lingerFor outlasts the pause of 1 s that both go-redis and the store make between their tries in an outage.
+	lingerFor = 3 * time.Second
 )
 
 // watch is what a process knows about one set of Sentinels. Its goroutines run only while a connection or a call
-// holds it (see hold), so they end when the last client is closed.
+// holds it (see hold), so they end when the last client is closed. Only a failed dial keeps them longer: see linger.
 type watch struct {
 	address Address
 	second  secondReplica
@@ -74,6 +77,16 @@ func (w *watch) release() {
 		w.stop()
 		w.master, w.handle = nil, nil
 	}
+}
+
+// linger keeps the watch running for a while after the master could not be reached.
+//
+// While the master is down, no connection holds the watch. So each try of each call would start the watch anew, and
+// cost each Sentinel a connection and a TLS handshake, just when the Sentinels must elect a master. A Sentinel that
+// such handshakes keep busy for 2 s enters its TILT mode and starts no failover, so the outage might never end.
+func (w *watch) linger(h *Handle) {
+	w.hold(h)
+	time.AfterFunc(lingerFor, w.release)
 }
 
 // poll asks one Sentinel until ctx ends.
