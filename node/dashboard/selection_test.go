@@ -131,13 +131,16 @@ func TestASearchShowsWhatHasMatched(t *testing.T) {
 	c.get("/jobs?error=quota&wait=yes").want(200, "xx <mark>Quota</mark> exceeded")
 }
 
+// A search of the queue "mail" takes so many calls that the cache would keep its result for long. On a busy machine
+// the page ends before that search does. So the new job goes to the queue "alerts", which is searched first.
 func TestAReloadSearchesAgain(t *testing.T) {
 	t.Parallel()
 	c := newSite(t).start("n1")
-	c.addJobs(20_000, "send", "order", queue.JobOptions{Queue: "mail"}) // so many calls that the cache would keep the result for long
-	c.until("/jobs", "Waiting 20,000")
+	c.put(1, "alerts", "send", "order")
+	c.addJobs(20_000, "send", "order", queue.JobOptions{Queue: "mail"})
+	c.until("/jobs", "Waiting 20,001")
 	c.get("/jobs?payload=4711").want(200, "No job matches")
-	id := c.put(1, "mail", "send", "order 4711")
+	id := c.put(1, "alerts", "send", "order 4711")
 	time.Sleep(400 * time.Millisecond) // no value is read more often
 	c.get("/jobs?payload=4711").want(200, id)
 }
