@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -42,7 +43,12 @@ type report struct {
 	disturb         func(pid int) (stop func()) // freezes processes while "go test" runs; may be nil
 
 	// running holds the output so far, by package and test. The test "" is the package itself.
-	running         map[string]map[string][]byte
+	running map[string]map[string][]byte
+
+	// afterLastTest holds, by package, what was printed behind the verdict of the test that has ended last. Go counts
+	// that as output of this test, even if it is the panic or the time-out of a test that ran beside it.
+	afterLastTest map[string]string
+
 	passed, skipped int
 	lastSkip        string // the output of the last test that was skipped
 	failures        []failure
@@ -51,6 +57,7 @@ type report struct {
 
 func (r *report) read(events io.Reader) error {
 	r.running = map[string]map[string][]byte{}
+	r.afterLastTest = map[string]string{}
 	r.hasPassed = map[string]bool{}
 	lines := bufio.NewScanner(events)
 	lines.Buffer(nil, 1<<30)
@@ -75,6 +82,8 @@ func (r *report) handle(e event) {
 		fmt.Fprint(r.out, e.Output)
 	}
 	switch e.Action {
+	case "run":
+		tests[e.Test] = nil
 	case "output":
 		if !strings.HasPrefix(e.Output, "=== ") && e.Output != "PASS\n" {
 			tests[e.Test] = append(tests[e.Test], e.Output...)
@@ -90,9 +99,16 @@ func (r *report) handle(e event) {
 	}
 }
 
+// verdictLine matches the line that ends a test whose output is usually not shown.
+var verdictLine = regexp.MustCompile(`--- (PASS|SKIP): .*\n`)
+
 func (r *report) endTest(e event, output string) {
 	if e.Action == "skip" {
 		r.lastSkip = output
+	}
+	r.afterLastTest[e.Package] = ""
+	if at := verdictLine.FindStringIndex(output); at != nil {
+		r.afterLastTest[e.Package] = output[at[1]:]
 	}
 	ran := true
 	switch {
@@ -121,7 +137,8 @@ func (r *report) endPackage(e event, output string) {
 		broken, _, _ := strings.Cut(e.FailedBuild, " ") // the broken package may be one that this package imports
 		r.fail(event{Package: folder(strings.TrimSuffix(broken, "_test"))}, "(cannot be built)")
 	} else if e.Action == "fail" {
-		// A panic or a time-out is in the output of a test that has not ended.
+		// A panic or a time-out follows the last test that has ended, or is in the output of a test that has not.
+		r.show(r.afterLastTest[e.Package])
 		unfinished := r.running[e.Package]
 		for _, test := range slices.Sorted(maps.Keys(unfinished)) {
 			r.show(string(unfinished[test]))

@@ -43,6 +43,15 @@ func TestOneRunNamesEachFailure(t *testing.T) {
 	}
 }
 
+func TestATimeOutIsShownBehindATestThatHasPassed(t *testing.T) {
+	out, _ := runSamples(t, false, "-timeout=2s", "-parallel=2", samples+"hang")
+	for _, want := range []string{"panic: test timed out", "TestHangs", "FAILED " + samples + "hang (a crash or a time-out)\n"} {
+		if !strings.Contains(out, want) {
+			t.Errorf("%q is not in:\n%s", want, out)
+		}
+	}
+}
+
 func TestThePrintedCommandRepeatsOnlyTheFailure(t *testing.T) {
 	out, _ := runSamples(t, false, samples+"sample")
 	_, command, _ := strings.Cut(out, "repeat:")
