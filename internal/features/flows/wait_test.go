@@ -30,8 +30,10 @@ func TestWaitersShareTheirRoundTripsAndReadOnlyStates(t *testing.T) {
 	}))
 	client := testkit.Must(queue.New(rdb, queue.Options{}))
 	var all []*Flow
+	var ids []string // Wait writes to its flow, so only its goroutine may read the flow
 	for range count {
-		all = append(all, testkit.Must(Get(t.Context(), client, c.start(1).ID)))
+		id := c.start(1).ID
+		all, ids = append(all, testkit.Must(Get(t.Context(), client, id))), append(ids, id)
 	}
 	records.Store(0)
 	var waiters sync.WaitGroup
@@ -47,8 +49,8 @@ func TestWaitersShareTheirRoundTripsAndReadOnlyStates(t *testing.T) {
 		t.Errorf("%d reads of a state have needed %d round trips", reads, trips)
 	}
 	c.run(func(context.Context, []redis.Cmder) {})
-	for _, f := range all {
-		c.complete(testkit.Must(Get(t.Context(), c.client, f.ID)))
+	for _, id := range ids {
+		c.complete(testkit.Must(Get(t.Context(), c.client, id)))
 	}
 	waiters.Wait()
 	if n := records.Load(); n != count {

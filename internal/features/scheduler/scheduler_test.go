@@ -38,7 +38,8 @@ type world struct {
 func newWorld(t *testing.T) *world {
 	w := &world{t: t, redis: miniredis.RunT(t)}
 	w.redis.SetTime(noon)
-	rdb := redis.NewClient(&redis.Options{Addr: w.redis.Addr()})
+	// miniredis interprets Lua in Go. With the race detector, a script for 100 ticks takes longer than the usual time-out.
+	rdb := redis.NewClient(&redis.Options{Addr: w.redis.Addr(), ReadTimeout: time.Minute})
 	c, err := queue.New(rdb, queue.Options{})
 	w.must(err)
 	t.Cleanup(func() { _, _ = c.Close(), rdb.Close() })
